@@ -3,70 +3,121 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use tokio::sync::Semaphore;
+use hyper::header::{HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 
 use crate::broker::Broker;
-use crate::computation::spawn;
-use crate::config::BrokerConfig;
-use crate::security::Principal;
-use crate::security::sasl::http_login::{Effort, HttpLogin};
+use crate::security::sasl::http_login::{HttpClient, HttpLogin, HttpLoginError, Refusal};
 use crate::security::sasl::oauthbearer::SigningKeys;
 use crate::telemetry::http::WRONG_LOGIN_DELAY;
 use crate::telemetry::log::Repeats;
-
-/// Passwords that are salted at the same time.
-const MAX_LOGINS: usize = 2;
+use crate::telemetry::problem::{Kind, Problem, Problems, Severity, Subject};
+use crate::telemetry::{Collect, Page};
 
 pub(crate) struct UserLogin {
     login: Arc<HttpLogin>,
-    salting: Arc<Semaphore>,
+    listener: String,
+    /// As in "the console".
+    service: &'static str,
 }
 
 impl UserLogin {
-    /// `None` if the listener does not use SASL.
-    pub(crate) fn of(config: &BrokerConfig, listener: &str, keys: &SigningKeys) -> Option<Self> {
-        let sasl = Arc::clone(config.sasl_listener(listener)?);
+    /// `None` if the listener does not use SASL. Warns, also in the status, if its keytab has no key for HTTP.
+    pub(crate) fn start(
+        broker: &Broker,
+        service: &'static str,
+        listener: &str,
+        keys: &SigningKeys,
+    ) -> Option<Arc<Self>> {
+        let sasl = Arc::clone(broker.config.sasl_listener(listener)?);
         let login = HttpLogin::new(sasl, keys.of_listener(listener).cloned());
-        Some(Self {
+        let login = Arc::new(Self {
             login: Arc::new(login.with(keys.verifiers(listener))),
-            salting: Arc::new(Semaphore::new(MAX_LOGINS)),
-        })
+            listener: listener.to_owned(),
+            service,
+        });
+        if let Some(problem) = login.missing_http_key() {
+            tracing::warn!("{}. {}", problem.line(), problem.advice);
+        }
+        broker.telemetry.add(Arc::new(Arc::downgrade(&login)));
+        Some(login)
     }
 
     /// Who has sent this `Authorization` header.
-    pub(crate) async fn principal(&self, broker: &Broker, header: &str) -> Option<Principal> {
-        let principal = match self.without_provider(broker, header).await {
-            Some(principal) => principal,
-            None => Box::pin(self.login.principal_of_strimzi(header, broker.now())).await?,
-        };
-        broker.authorizer.with_groups_in_force(&principal).ok()
+    pub(crate) async fn authenticate(
+        &self,
+        broker: &Broker,
+        header: &HeaderValue,
+        peer: IpAddr,
+    ) -> Result<HttpClient, Refusal> {
+        let header = header.to_str().unwrap_or_default();
+        let mut checked = self.check(broker, header).await;
+        if matches!(checked, Err(HttpLoginError::UnknownKey)) {
+            // The keys are being fetched now, which shows whether this one is new or the provider is down.
+            tokio::time::sleep(WRONG_LOGIN_DELAY).await;
+            checked = self.check(broker, header).await;
+        }
+        if let Err(error) = &checked {
+            refuse(broker, self.service, peer, error).await;
+        }
+        checked.map_err(|error| error.refusal())
     }
 
-    async fn without_provider(&self, broker: &Broker, header: &str) -> Option<Principal> {
-        if let Some(principal) = self.login.principal(
-            header,
-            Effort::Quick,
-            &broker.metadata.image(),
-            broker.now(),
-        ) {
-            return Some(principal);
+    async fn check(&self, broker: &Broker, header: &str) -> Result<HttpClient, HttpLoginError> {
+        let image = broker.metadata.cache.image();
+        let client = Box::pin(self.login.authenticate(header, image, broker.now())).await?;
+        Ok(HttpClient {
+            principal: broker.authorizer.with_groups_in_force(&client.principal)?,
+            ..client
+        })
+    }
+
+    /// Add the schemes that a client can use to the headers of a response with the status 401.
+    pub(crate) async fn challenge(&self, headers: &mut HeaderMap) {
+        for challenge in self.login.challenges().await {
+            headers.append(WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
         }
-        let permit = Arc::clone(&self.salting).acquire_owned().await;
-        let (login, header) = (Arc::clone(&self.login), header.to_owned());
-        let (image, now) = (broker.metadata.cache.image(), broker.now());
-        let checked = spawn::blocking(move || {
-            let _held_to_the_end = permit;
-            login.principal(&header, Effort::Full, &image, now)
-        });
-        checked.await.ok()?
+    }
+
+    /// What to tell a client that has sent no credentials.
+    pub(crate) fn advice(&self) -> &'static str {
+        if self.login.has_only_kerberos() {
+            "Log in with a Kerberos ticket, by HTTP Negotiate"
+        } else {
+            "Log in with a user and password of the broker, or with a token"
+        }
+    }
+
+    fn missing_http_key(&self) -> Option<Problem> {
+        let principal = self.login.missing_http_principal()?;
+        let (service, listener) = (self.service, &self.listener);
+        let text = format!(
+            "Kerberos clients of {service} ask for the service HTTP, but the keytab of listener {listener} has no key for it"
+        );
+        let advice = format!(
+            "Add an AES key of {principal} to the keytab, with the host name in the clients' URL. The next request reads the file again."
+        );
+        let subject = Subject::Listener(listener.clone());
+        let mut problem = Problem::new(Kind::KeytabUnusable, subject, text).with_advice(advice);
+        if !self.login.has_only_kerberos() {
+            problem.severity = Severity::Note;
+        }
+        Some(problem)
     }
 }
 
-/// Log a wrong login at `service`, and wait, which limits the rate of guesses.
-pub(crate) async fn refuse(broker: &Broker, service: &str, peer: IpAddr) {
+impl Collect for UserLogin {
+    fn collect(&self, _page: &mut Page) {}
+
+    fn find_problems(&self, found: &mut Problems) {
+        found.extend(self.missing_http_key());
+    }
+}
+
+/// Log a failed login at `service`, and wait, which limits the rate of guesses.
+pub(crate) async fn refuse(broker: &Broker, service: &str, peer: IpAddr, cause: &HttpLoginError) {
     static WARNINGS: Repeats = Repeats::new(10_000);
     if let Some(suppressed) = WARNINGS.pass(broker.now()) {
-        tracing::warn!(%peer, suppressed, "{service} has refused a login");
+        tracing::warn!(%peer, suppressed, "{service} has refused a login: {cause}");
     }
     tokio::time::sleep(WRONG_LOGIN_DELAY).await;
 }

@@ -29,8 +29,9 @@ use crate::client::schema_registry::{MEDIA_TYPE, OWN_SERVER};
 use crate::computation::spawn;
 use crate::config::schema_registry::RegistryListener;
 use crate::network::descriptors;
-use crate::network::user_login::{self, UserLogin};
+use crate::network::user_login::UserLogin;
 use crate::security::Principal;
+use crate::security::sasl::http_login::{HttpClient, Refusal};
 use crate::security::sasl::oauthbearer::SigningKeys;
 use crate::security::tls::{SslContext, SslContexts};
 use crate::telemetry::http::connections::{Connections, Place};
@@ -62,7 +63,7 @@ struct Listener {
     bound: BoundRegistry,
     service: Service,
     tls: Option<Arc<SslContext>>,
-    login: Option<UserLogin>,
+    login: Option<Arc<UserLogin>>,
     /// A permit for each byte.
     bodies: Arc<Semaphore>,
 }
@@ -123,7 +124,7 @@ impl BoundRegistry {
             tls: certificates
                 .of_listener(&self.model)
                 .filter(|_| self.is_https),
-            login: UserLogin::of(&service.broker.config, &self.model, keys),
+            login: UserLogin::start(&service.broker, "the schema registry", &self.model, keys),
             bodies: Arc::new(Semaphore::new(MAX_LARGE_BODIES)),
             bound: self,
             service,
@@ -219,25 +220,50 @@ impl Listener {
         } else {
             MEDIA_TYPE
         };
-        let error = match self.answer(&head, body, peer, place).await {
+        if let Err(error) = self.check_head(&head, peer) {
+            return error_response(media_type, &error);
+        }
+        let client = self.authenticate(&head, peer).await;
+        place.used(
+            client
+                .as_ref()
+                .is_ok_and(|it| it.principal != Principal::anonymous()),
+        );
+        let client = match client {
+            Ok(client) => client,
+            Err(refusal) => return self.refuse(media_type, refusal).await,
+        };
+        let mut response = match self.answer(&head, body, peer, client.principal).await {
             Ok(body) => {
                 let mut response = http::content(StatusCode::OK, media_type, body);
                 response
                     .headers_mut()
                     .insert(SERVER, HeaderValue::from_static(OWN_SERVER));
-                return response;
+                response
             }
-            Err(error) => error,
+            Err(error) => error_response(media_type, &error),
         };
-        let status =
-            StatusCode::from_u16(error.code.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        let mut response = http::content(status, media_type, error.body());
-        if error.code == Code::Unauthorized {
-            response
-                .headers_mut()
-                .insert(WWW_AUTHENTICATE, HeaderValue::from_static(http::CHALLENGE));
+        if let Some(reply) = client.reply {
+            response.headers_mut().insert(WWW_AUTHENTICATE, reply);
         }
         response
+    }
+
+    async fn refuse(&self, media_type: &'static str, refusal: Refusal) -> Response<Full<Bytes>> {
+        match refusal {
+            Refusal::Unauthorized(reason) => {
+                let mut response = error_response(media_type, &Code::Unauthorized.because(reason));
+                if let Some(login) = &self.login {
+                    login.challenge(response.headers_mut()).await;
+                }
+                response
+            }
+            // Confluent has no error code with this status.
+            Refusal::Unavailable(reason) => {
+                let body = Code::Timeout.because(reason).body();
+                http::content(StatusCode::SERVICE_UNAVAILABLE, media_type, body)
+            }
+        }
     }
 
     async fn answer(
@@ -245,17 +271,10 @@ impl Listener {
         head: &Parts,
         body: Incoming,
         peer: &Peer,
-        place: &Place,
+        principal: Principal,
     ) -> Result<Bytes, Error> {
-        self.check_head(head, peer)?;
-        let principal = self.authenticate(head, peer).await;
-        place.used(
-            principal
-                .as_ref()
-                .is_ok_and(|it| *it != Principal::anonymous()),
-        );
         let caller = Caller {
-            principal: principal?,
+            principal,
             host: peer.host,
             agent: (head.headers.get(hyper::header::USER_AGENT))
                 .and_then(|it| Some(it.to_str().ok()?.to_owned())),
@@ -330,25 +349,23 @@ impl Listener {
         }
     }
 
-    async fn authenticate(&self, head: &Parts, peer: &Peer) -> Result<Principal, Error> {
+    async fn authenticate(&self, head: &Parts, peer: &Peer) -> Result<HttpClient, Refusal> {
         let Some(login) = &self.login else {
-            return Ok(peer.certified.clone().unwrap_or_else(Principal::anonymous));
+            let principal = peer.certified.clone().unwrap_or_else(Principal::anonymous);
+            return Ok(principal.into());
         };
-        let header = head
-            .headers
-            .get(AUTHORIZATION)
-            .and_then(|it| it.to_str().ok());
-        let header = header.ok_or_else(|| {
-            Code::Unauthorized
-                .because("Log in with a user and password of the broker, or with a token")
-        })?;
-        let broker = &self.service.broker;
-        if let Some(principal) = login.principal(broker, header).await {
-            return Ok(principal);
-        }
-        user_login::refuse(broker, "the schema registry", peer.host).await;
-        Err(Code::Unauthorized.because("The user, the password or the token is wrong"))
+        let header = head.headers.get(AUTHORIZATION);
+        let header = header.ok_or_else(|| Refusal::Unauthorized(login.advice().to_owned()))?;
+        login
+            .authenticate(&self.service.broker, header, peer.host)
+            .await
     }
+}
+
+fn error_response(media_type: &'static str, error: &Error) -> Response<Full<Bytes>> {
+    let status = StatusCode::from_u16(error.code.status());
+    let status = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    http::content(status, media_type, error.body())
 }
 
 async fn receive(mut body: Incoming) -> Result<Bytes, Error> {

@@ -19,7 +19,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
-use hyper::header::{HeaderValue, LOCATION, WWW_AUTHENTICATE};
+use hyper::header::{LOCATION, WWW_AUTHENTICATE};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode};
 use tokio::sync::Semaphore;
@@ -98,20 +98,31 @@ impl console::Console for Console {
                 return Err(Request::from_parts(head, body));
             };
             let admitted = self.admission.admit(&broker, &head, &arrival).await;
-            arrival.place.used(matches!(admitted, Admitted::Visitor(_)));
+            arrival
+                .place
+                .used(matches!(admitted, Admitted::Visitor(..)));
             let is_console = console::is_its_path(head.uri.path());
-            let served = match admitted {
+            let (served, reply) = match admitted {
                 Admitted::Reader(_) if !is_console => return Err(Request::from_parts(head, body)),
-                Admitted::Reader(refusal) | Admitted::Nobody(refusal) => Err(refusal),
-                Admitted::Visitor(visitor) if is_console => {
+                Admitted::Reader(refusal) | Admitted::Nobody(refusal) => (Err(refusal), None),
+                Admitted::Visitor(visitor, reply) if is_console => {
                     let session = self.connector.session(&broker, visitor);
                     // A command may take long, and must not keep the broker from stopping.
                     drop(broker);
-                    self.serve(session, &head, body).await
+                    (self.serve(session, &head, body).await, reply)
                 }
-                Admitted::Visitor(visitor) => self.status_page(visitor, &head).await,
+                Admitted::Visitor(visitor, reply) => {
+                    (self.status_page(visitor, &head).await, reply)
+                }
             };
-            Ok(served.unwrap_or_else(|refusal| self.refuse(refusal)))
+            let mut response = match served {
+                Ok(response) => response,
+                Err(refusal) => self.refuse(refusal).await,
+            };
+            if let Some(reply) = reply {
+                response.headers_mut().insert(WWW_AUTHENTICATE, reply);
+            }
+            Ok(response)
         })
     }
 }
@@ -124,7 +135,7 @@ impl Console {
         others: Option<Arc<Brokers>>,
         network: &Arc<NetworkResources>,
     ) {
-        let Some(admission) = Admission::of(broker.config(), &network.signing_keys) else {
+        let Some(admission) = Admission::of(broker, &network.signing_keys) else {
             return;
         };
         let console = Self {
@@ -226,15 +237,13 @@ impl Console {
         }
     }
 
-    fn refuse(&self, (status, reason): Refusal) -> Response<Body> {
+    async fn refuse(&self, (status, reason): Refusal) -> Response<Body> {
         let is_login = status == StatusCode::UNAUTHORIZED;
         let title = if is_login { "Log in" } else { "Refused" };
         let mut response =
             console::page(status, short_pages::refusal(&self.config, title, &reason));
         if is_login {
-            response
-                .headers_mut()
-                .insert(WWW_AUTHENTICATE, HeaderValue::from_static(http::CHALLENGE));
+            self.admission.challenge(response.headers_mut()).await;
         }
         response
     }

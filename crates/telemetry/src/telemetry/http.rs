@@ -66,8 +66,9 @@ mod routes;
 #[doc(hidden)]
 pub mod short_pages;
 
-/// Maximum size of the request line and headers, bytes.
-const MAX_HEAD: usize = 16 * 1024;
+/// Maximum size of the request line and headers, bytes. A SASL listener accepts a token or a ticket of 64 KiB, which
+/// takes 86 KiB in Base64.
+const MAX_HEAD: usize = 104 * 1024;
 /// Maximum number of headers.
 const MAX_HEADERS: usize = 64;
 /// Timeout for receiving the headers of a request, and for the next request on a connection.

@@ -1,4 +1,4 @@
-//! Kerberos: the tokens of a client, what is encrypted in them, and the keytab, `krb5.conf` and rules of a node.
+//! Kerberos: the tokens of SASL and SPNEGO, what is encrypted in them, and the keytab, `krb5.conf` and rules of a node.
 #![no_main]
 
 use std::sync::LazyLock;
@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use libfuzzer_sys::fuzz_target;
 use ottla_fuzz::add_to_corpus;
 use ottla_security::security::sasl::gssapi::Acceptor;
-use ottla_security::security::sasl::gssapi::testing::{self, Client, SERVICE};
+use ottla_security::security::sasl::gssapi::testing::{self, Client, KERBEROS, SERVICE};
 
 const NOW: i64 = 1_800_000_000;
 const NO_LAYER: [u8; 4] = [1, 0, 0, 0];
@@ -37,9 +37,10 @@ fn fill_corpus() {
         (1, client.ticket()),
         (2, client.authenticator()),
         (3, client.wrap_token(&NO_LAYER)),
-        (4, keytab()),
-        (4, conf.to_vec()),
-        (4, rules.to_vec()),
+        (4, client.spnego_token(&[KERBEROS])),
+        (5, keytab()),
+        (5, conf.to_vec()),
+        (5, rules.to_vec()),
     ] {
         add_to_corpus("kerberos", &[&[part], &content]);
     }
@@ -54,11 +55,20 @@ fn check(data: &[u8]) {
     };
     let client = alice();
     let last = client.wrap_token(&NO_LAYER);
-    let tokens = match part % 5 {
+    let tokens = match part % 6 {
         0 => [content.to_vec(), last],
-        1 => [client.first_token_with(content, &client.authenticator()), last],
+        1 => [
+            client.first_token_with(content, &client.authenticator()),
+            last,
+        ],
         2 => [client.first_token_with(&client.ticket(), content), last],
         3 => [client.first_token(), content.to_vec()],
+        4 => {
+            if let Ok(user) = testing::negotiate(&ACCEPTOR, content, NOW) {
+                assert_eq!(user, "alice");
+            }
+            return;
+        }
         _ => return testing::read_as_files(content),
     };
     // Ticket and authenticator must agree, and one of them is always that of alice.

@@ -2,31 +2,35 @@
 
 use std::sync::Arc;
 
-use hyper::header::{AUTHORIZATION, HeaderMap};
+use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 
 use crate::broker::Broker;
-use crate::config::BrokerConfig;
 use crate::config::console::{ConsoleLogin, PASSWORD_KEY};
 use crate::network::user_login::{self, UserLogin};
 use crate::security::Principal;
+use crate::security::sasl::http_login::{HttpClient, HttpLoginError, Refusal};
 use crate::security::sasl::oauthbearer::SigningKeys;
 use crate::status_page::visitor::Visitor;
 use crate::telemetry::http::console::Arrival;
 use crate::telemetry::http::login::Login;
-use crate::telemetry::http::record_access;
+use crate::telemetry::http::{CHALLENGE, record_access};
+use crate::telemetry::problem::sentence;
+
+const SERVICE: &str = "the console";
 
 /// See [`ConsoleLogin`].
 pub(super) enum Admission {
     Local,
     Password(Login),
-    Users(UserLogin),
+    Users(Arc<UserLogin>),
 }
 
 /// Who has sent a request. The status and the reason are the answer to what that sender may not have.
 pub(super) enum Admitted {
-    Visitor(Visitor),
+    /// With the header `WWW-Authenticate` that completes a Kerberos login.
+    Visitor(Visitor, Option<HeaderValue>),
     /// Gets the status pages as if there were no console.
     Reader((StatusCode, String)),
     Nobody((StatusCode, String)),
@@ -34,7 +38,8 @@ pub(super) enum Admitted {
 
 impl Admission {
     /// `None` if the console is off.
-    pub(super) fn of(config: &BrokerConfig, keys: &SigningKeys) -> Option<Self> {
+    pub(super) fn of(broker: &Broker, keys: &SigningKeys) -> Option<Self> {
+        let config = broker.config();
         let login = config.console().ok()??;
         if !config.is_https() && !config.http_listener()?.is_loopback() {
             tracing::warn!(
@@ -45,7 +50,7 @@ impl Admission {
             ConsoleLogin::Local => Self::Local,
             ConsoleLogin::Password(password) => Self::Password(Login::with(config, password)),
             ConsoleLogin::Users(listener) => {
-                Self::Users(UserLogin::of(config, &listener.name, keys)?)
+                Self::Users(UserLogin::start(broker, SERVICE, &listener.name, keys)?)
             }
         })
     }
@@ -57,19 +62,19 @@ impl Admission {
         arrival: &Arrival<'_>,
     ) -> Admitted {
         let advice = match self {
-            Self::Users(_) => "Log in as a user of the broker.".to_owned(),
+            Self::Users(login) => sentence(login.advice()),
             _ => format!(
                 "Log in with the password of {PASSWORD_KEY}. The user is ottla, unless ottla.http.username is set."
             ),
         };
         let refusal = (StatusCode::UNAUTHORIZED, advice);
-        let principal = match (self, head.headers.get(AUTHORIZATION)) {
+        let client = match (self, head.headers.get(AUTHORIZATION)) {
             _ if arrival.has_page_login => return Admitted::Reader(refusal),
             (Self::Local, _)
                 if arrival.peer.is_loopback()
                     && record_access::is_direct(broker.config(), head) =>
             {
-                Some(Principal::anonymous())
+                HttpClient::from(Principal::anonymous())
             }
             (Self::Local, _) => {
                 let reason = format!(
@@ -78,24 +83,41 @@ impl Admission {
                 return Admitted::Reader((StatusCode::FORBIDDEN, reason));
             }
             (_, None) => return Admitted::Nobody(refusal),
-            (Self::Password(login), Some(header)) => {
-                login.accepts(header).then(Principal::anonymous)
+            (Self::Password(login), Some(header)) if login.accepts(header) => {
+                Principal::anonymous().into()
+            }
+            (Self::Password(_), Some(_)) => {
+                user_login::refuse(broker, SERVICE, arrival.peer, &HttpLoginError::Password).await;
+                return Admitted::Nobody(refusal);
             }
             (Self::Users(login), Some(header)) => {
-                login
-                    .principal(broker, header.to_str().unwrap_or_default())
-                    .await
+                match login.authenticate(broker, header, arrival.peer).await {
+                    Ok(client) => client,
+                    Err(Refusal::Unauthorized(reason)) => {
+                        return Admitted::Nobody((StatusCode::UNAUTHORIZED, sentence(&reason)));
+                    }
+                    Err(Refusal::Unavailable(reason)) => {
+                        let status = StatusCode::SERVICE_UNAVAILABLE;
+                        return Admitted::Nobody((status, sentence(&reason)));
+                    }
+                }
             }
         };
-        let Some(principal) = principal else {
-            user_login::refuse(broker, "the console", arrival.peer).await;
-            return Admitted::Nobody(refusal);
-        };
-        Admitted::Visitor(Visitor {
-            principal,
+        let visitor = Visitor {
+            principal: client.principal,
             host: arrival.peer,
             authorizer: Arc::clone(&broker.authorizer),
-        })
+        };
+        Admitted::Visitor(visitor, client.reply)
+    }
+
+    /// Add the schemes that a client can use to the headers of a response with the status 401.
+    pub(super) async fn challenge(&self, headers: &mut HeaderMap) {
+        if let Self::Users(login) = self {
+            login.challenge(headers).await;
+        } else {
+            headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE));
+        }
     }
 }
 

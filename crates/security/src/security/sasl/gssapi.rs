@@ -8,7 +8,8 @@
 //! client  a wrap token that agrees
 //! ```
 //!
-//! `acceptor.rs` checks the first token, and `short_namer.rs` turns the client's name into a principal.
+//! `acceptor.rs` checks the first token, and `short_namer.rs` turns the client's name into a principal. `spnego.rs`
+//! has the same first token in HTTP.
 
 use ottla_protocol::ids::Timestamp;
 
@@ -16,8 +17,10 @@ use super::{Authenticated, Evaluated};
 pub use acceptor::Acceptor;
 use acceptor::Context;
 pub use error::KerberosError;
+use keytab::Protocol;
 
 mod acceptor;
+mod der;
 mod encryption;
 mod error;
 mod keytab;
@@ -27,6 +30,7 @@ mod messages;
 mod name;
 mod replay_cache;
 mod short_namer;
+mod spnego;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
@@ -59,7 +63,7 @@ impl GssapiSaslServer {
         now: Timestamp,
     ) -> Result<Evaluated, KerberosError> {
         let (next, token) = match std::mem::take(self) {
-            Self::Start => match acceptor.accept(token, now)? {
+            Self::Start => match acceptor.accept(Protocol::Kafka, token, now)? {
                 (context, Some(reply)) => (Self::Replied(Box::new(context)), reply),
                 (context, None) => Self::offer(Box::new(context))?,
             },
@@ -94,5 +98,5 @@ impl GssapiSaslServer {
 
 /// Whether a frame is the first token of GSSAPI, which some clients send without a handshake. No request begins like this.
 pub(super) fn is_first_token(frame: &[u8]) -> bool {
-    frame.first() == Some(&messages::INITIAL_TOKEN_TAG)
+    frame.first() == Some(&der::APPLICATION)
 }

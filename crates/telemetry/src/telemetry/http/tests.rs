@@ -184,7 +184,7 @@ async fn information_pages_hide_secrets() {
 #[tokio::test]
 async fn invalid_requests_do_not_affect_other_clients() {
     let server = start(&[]).await;
-    let huge_header = format!("GET / HTTP/1.1\r\nx: {}\r\n\r\n", "a".repeat(100_000));
+    let huge_header = format!("GET / HTTP/1.1\r\nx: {}\r\n\r\n", "a".repeat(250_000));
     let many_headers = format!("GET / HTTP/1.1\r\n{}\r\n", "x: y\r\n".repeat(1000));
     let table: [(&[u8], &str); 5] = [
         (b"\x00\x00\x00\x20 not http at all \r\n\r\n", "400"),

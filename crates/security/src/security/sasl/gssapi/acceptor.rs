@@ -7,16 +7,20 @@ use ottla_protocol::ids::Timestamp;
 
 use super::KerberosError;
 use super::encryption::{EncryptionType, Key, Usage};
+use super::keytab::Protocol;
 use super::keytab_file::KeytabFile;
 use super::krb5_conf::Krb5Conf;
 use super::messages::{Authenticator, Encrypted, RawKey, Request, Ticket};
 use super::name::KerberosName;
 use super::replay_cache::ReplayCache;
 use super::short_namer::ShortNamer;
+use super::spnego::NegTokenInit;
 use crate::config::SystemProperties;
 use crate::config::sasl::kerberos::KerberosConfig;
 use crate::lock::lock;
 use crate::security::sasl::error::shown;
+
+const MICROSECONDS: i64 = 1_000_000;
 
 /// A listener as a service of Kerberos.
 #[derive(Debug)]
@@ -75,14 +79,33 @@ impl Acceptor {
         self.keytab.failure()
     }
 
+    /// The principal that HTTP clients would ask for, if the keytab has no key for HTTP.
+    pub(in crate::security::sasl) fn missing_http_principal(&self) -> Option<String> {
+        let host = self.service.parts.get(1).map_or("HOST", String::as_str);
+        let principal = format!("HTTP/{host}@{}", self.service.realm);
+        (!self.keytab.keys().has_http_key()).then_some(principal)
+    }
+
+    /// Check the token of HTTP Negotiate. Returns the user, and the token for the response.
+    pub(in crate::security::sasl) fn negotiate(
+        &self,
+        token: &[u8],
+        now: Timestamp,
+    ) -> Result<(String, Option<Vec<u8>>), KerberosError> {
+        let offer = NegTokenInit::parse(token)?;
+        let (context, reply) = self.accept(Protocol::Http, offer.token, now)?;
+        Ok((context.user, offer.response(reply)))
+    }
+
     /// Check the client's first token. Returns the reply too, if the client has asked for one.
     pub(super) fn accept(
         &self,
+        protocol: Protocol,
         token: &[u8],
         now: Timestamp,
     ) -> Result<(Context, Option<Vec<u8>>), KerberosError> {
         let request = Request::parse(token)?;
-        let ticket = self.decrypt_ticket(&request)?;
+        let ticket = self.decrypt_ticket(protocol, &request)?;
         let session_key = self.session_key(&ticket.session_key)?;
         let cipher = &request.authenticator.cipher;
         let plain = session_key.decrypt(Usage::Authenticator, cipher);
@@ -95,7 +118,9 @@ impl Acceptor {
             None => session_key.clone(),
         };
         let user = self.namer.user(&ticket.client)?;
-        lock(&self.replays).insert(cipher, authenticator.time, now - self.conf.clock_skew)?;
+        let time = authenticator.time * MICROSECONDS + authenticator.microseconds;
+        let oldest = (now - self.conf.clock_skew) * MICROSECONDS;
+        lock(&self.replays).insert(&ticket.client, cipher, time, oldest)?;
         let mut own_sequence = authenticator.sequence;
         let mut reply = None;
         if authenticator.wants_reply {
@@ -118,16 +143,24 @@ impl Acceptor {
     }
 
     /// Only the key decides, as in Java. In Active Directory, all names of one account have the same key.
-    fn decrypt_ticket(&self, request: &Request) -> Result<Ticket, KerberosError> {
+    fn decrypt_ticket(
+        &self,
+        protocol: Protocol,
+        request: &Request,
+    ) -> Result<Ticket, KerberosError> {
         let found = &request.service;
         let own = &self.service;
-        match self.decrypt(&request.ticket) {
+        let is_http = protocol == Protocol::Http && found.is_http();
+        match self.decrypt(protocol, &request.ticket) {
             Ok(plain) => Ticket::parse(&plain),
-            Err(_) if found.realm != own.realm => Err(KerberosError::Realm {
+            Err(_) if !found.realm.eq_ignore_ascii_case(&own.realm) => Err(KerberosError::Realm {
                 found: shown(&found.realm),
                 own: own.realm.clone(),
             }),
-            Err(_) if found != own => Err(KerberosError::Service {
+            Err(_) if is_http && !self.keytab.keys().has_http_key() => {
+                Err(KerberosError::NoHttpKey(shown(&found.parts.join("/"))))
+            }
+            Err(_) if !is_http && found.folded() != own.folded() => Err(KerberosError::Service {
                 found: shown(&found.parts.join("/")),
                 own: own.parts.join("/"),
             }),
@@ -135,19 +168,23 @@ impl Acceptor {
         }
     }
 
-    fn decrypt(&self, ticket: &Encrypted) -> Result<Vec<u8>, KerberosError> {
+    fn decrypt(&self, protocol: Protocol, ticket: &Encrypted) -> Result<Vec<u8>, KerberosError> {
         let kind = supported("ticket", ticket.kind)?;
         let keytab = self.keytab.keys();
-        let found = keytab.key(kind, ticket.key_version);
-        let (newest, key) = found.ok_or(KerberosError::NoKey(kind.name()))?;
-        key.decrypt(Usage::Ticket, &ticket.cipher)
-            .ok_or(match ticket.key_version {
-                Some(needed) if needed != *newest => KerberosError::KeyVersion {
-                    needed,
-                    newest: *newest,
-                },
-                _ => KerberosError::WrongKey,
-            })
+        let mut keys = keytab.keys(protocol, kind);
+        keys.sort_by_key(|(version, _)| Some(*version) != ticket.key_version);
+        let decrypt = |(_, key): &&(u32, Key)| key.decrypt(Usage::Ticket, &ticket.cipher);
+        if let Some(plain) = keys.iter().find_map(decrypt) {
+            return Ok(plain);
+        }
+        let versions = || keys.iter().map(|(version, _)| *version);
+        let newest = versions().max().ok_or(KerberosError::NoKey(kind.name()))?;
+        Err(match ticket.key_version {
+            Some(needed) if versions().all(|it| it != needed) => {
+                KerberosError::KeyVersion { needed, newest }
+            }
+            _ => KerberosError::WrongKey,
+        })
     }
 
     fn session_key(&self, raw: &RawKey) -> Result<Key, KerberosError> {

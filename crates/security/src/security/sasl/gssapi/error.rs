@@ -4,7 +4,7 @@
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KerberosError {
-    #[error("the ticket has a name that is not ASCII, or is not one of Kerberos 5")]
+    #[error("the ticket has a name that is not UTF-8, or is not one of Kerberos 5")]
     UnreadableTicket,
     #[error("the client's {0} is not one of Kerberos 5")]
     Malformed(&'static str),
@@ -12,10 +12,16 @@ pub enum KerberosError {
         "the ticket is for the service {found:?}, but this listener is {own}: check the client's sasl.kerberos.service.name, and the host in advertised.listeners"
     )]
     Service { found: String, own: String },
+    #[error("the ticket is for the service {0:?}, but the keytab has no key for HTTP")]
+    NoHttpKey(String),
+    #[error(
+        "the client prefers NTLM or another mechanism to Kerberos: it has no ticket for HTTP/HOST with the host name in its URL"
+    )]
+    OtherMechanism,
     #[error("the ticket is for the realm {found:?}, but this listener is in {own}")]
     Realm { found: String, own: String },
     #[error(
-        "the {part} uses {name}, but only AES is supported: give the principals AES keys in the KDC"
+        "the {part} uses {name}, but only AES is supported: give the principals AES keys in the KDC, in Active Directory by msDS-SupportedEncryptionTypes"
     )]
     EncryptionType { part: &'static str, name: String },
     #[error("the session key is for {0}, which is not among the permitted_enctypes of krb5.conf")]
@@ -45,9 +51,11 @@ pub enum KerberosError {
     #[error("the token was used before: somebody repeats a login")]
     Replay,
     #[error(
-        "this node remembers {0} recent logins against repetition, and has no room for another"
+        "this user has filled the replay cache, and the token is too old to tell it from a replay: log in less often, and check the clocks"
     )]
-    TooManyLogins(usize),
+    PossibleReplay,
+    #[error("the replay cache is full with the recent logins of {0} different clients")]
+    TooManyClients(usize),
     #[error("the client's wrap token has a wrong sequence number")]
     Sequence,
     #[error("the client wants Kerberos to protect the connection, which only TLS can do here")]

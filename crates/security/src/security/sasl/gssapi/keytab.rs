@@ -1,4 +1,4 @@
-//! The keys of one service in a keytab, in MIT's format 2. No I/O.
+//! The keys of a node's services in a keytab, in MIT's format 2. No I/O.
 
 use bytes::Buf;
 
@@ -9,9 +9,21 @@ const MAGIC: [u8; 2] = [5, 2];
 /// The number of other principals that an error names.
 const NAMED: usize = 5;
 
-/// The AES keys of a service, with their versions.
+/// Where a ticket is presented.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Protocol {
+    /// At a listener, which accepts only the keys of its own principal.
+    Kafka,
+    /// At the schema registry or the console, which also accept those of `HTTP/HOST` in the listener's realm.
+    Http,
+}
+
+/// The AES keys with their versions.
 #[derive(Debug)]
-pub(super) struct Keytab(Vec<(u32, Key)>);
+pub(super) struct Keytab {
+    own: Vec<(u32, Key)>,
+    http: Vec<(u32, Key)>,
+}
 
 struct Entry<'a> {
     name: KerberosName,
@@ -21,13 +33,14 @@ struct Entry<'a> {
 }
 
 impl Keytab {
-    /// Fails unless the file has a usable key of `service`.
+    /// Fails unless the file has a usable key of `service`. As in Java, the case of its name does not count.
     pub(super) fn parse(file: &[u8], service: &KerberosName) -> Result<Self, String> {
         let rest = file
             .strip_prefix(&MAGIC)
             .ok_or("it is no keytab, or is encoded as text")?;
         let entries = entries(rest).ok_or("it is damaged or incomplete")?;
-        let (own, others): (Vec<_>, Vec<_>) = entries.iter().partition(|it| it.name == *service);
+        let is_own = |it: &&Entry<'_>| it.name.folded() == service.folded();
+        let (own, others): (Vec<_>, Vec<_>) = entries.iter().partition(is_own);
         let Some(first) = own.first() else {
             let mut names =
                 Vec::from_iter(others.iter().map(|it| format!("{:?}", it.name.to_string())));
@@ -47,14 +60,26 @@ impl Keytab {
                 "its key of {service} is for {kind}, but only AES is supported"
             ));
         }
-        Ok(Self(keys))
+        let is_http = |it: &&Entry<'_>| {
+            it.name.is_http() && it.name.realm.eq_ignore_ascii_case(&service.realm)
+        };
+        let http = Vec::from_iter(entries.iter().filter(is_http));
+        Ok(Self {
+            own: keys,
+            http: http.iter().filter_map(usable).collect(),
+        })
     }
 
-    /// The key with this version, or else the newest one. As in Java, that one is tried, because tools often get the
-    /// version wrong when they make a keytab from a password.
-    pub(super) fn key(&self, kind: EncryptionType, version: Option<u32>) -> Option<&(u32, Key)> {
-        let of_kind = self.0.iter().filter(|(_, key)| key.kind == kind);
-        of_kind.max_by_key(|(own, _)| (Some(*own) == version, *own))
+    pub(super) fn has_http_key(&self) -> bool {
+        !self.http.is_empty()
+    }
+
+    /// The keys that may decrypt a ticket. All are worth a try, because tools often get the version wrong when they make a
+    /// keytab from a password, and can write keys with different salts under one version.
+    pub(super) fn keys(&self, protocol: Protocol, kind: EncryptionType) -> Vec<&(u32, Key)> {
+        let http = self.http.iter().filter(|_| protocol == Protocol::Http);
+        let all = http.chain(&self.own);
+        all.filter(|(_, key)| key.kind == kind).collect()
     }
 }
 

@@ -1,24 +1,26 @@
 //! The messages of Kerberos (RFC 4120) in the first tokens of GSS-API (RFC 4121, section 4.1), as plain values.
 
-use picky_asn1::date::GeneralizedTime;
 use picky_asn1::wrapper::{IntegerAsn1, OctetStringAsn1, Optional};
 use picky_asn1_der::{from_bytes, to_vec};
 use picky_krb::data_types::{
-    self as der, EncApRepPart, EncApRepPartInner, KerberosFlags, KerberosTime,
+    EncApRepPart, EncApRepPartInner, EncryptedData, KerberosFlags, KerberosTime,
 };
-use picky_krb::messages::{ApRep, ApRepInner, ApReq};
+use picky_krb::messages::{ApRep, ApRepInner};
 
 use super::KerberosError;
+use super::der::{self, APPLICATION, Fields, GENERAL_STRING, INTEGER, OCTET_STRING};
 use super::encryption::{EncryptionType, Key, Usage};
 use super::name::KerberosName;
 
-pub(super) const INITIAL_TOKEN_TAG: u8 = 0x60;
 /// The object id of Kerberos 5, with its tag and length.
-const MECHANISM: [u8; 11] = [6, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 1, 2, 2];
+pub(super) const MECHANISM: [u8; 11] = [6, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 1, 2, 2];
 pub(super) const REQUEST_ID: [u8; 2] = [1, 0];
 const REPLY_ID: [u8; 2] = [2, 0];
 const VERSION: u8 = 5;
-const REQUEST_TYPE: i64 = 14;
+const TICKET_TYPE: u8 = 1;
+const AUTHENTICATOR_TYPE: u8 = 2;
+const TICKET_CONTENT_TYPE: u8 = 3;
+const REQUEST_TYPE: u8 = 14;
 const REPLY_TYPE: u8 = 15;
 /// The type of the "checksum" in which GSS-API has its flags, and their place in it.
 const GSS_CHECKSUM: i64 = 0x8003;
@@ -59,6 +61,8 @@ pub(super) struct Ticket {
 pub(super) struct Authenticator {
     pub(super) client: KerberosName,
     pub(super) time: i64,
+    /// The fraction of the second.
+    pub(super) microseconds: i64,
     pub(super) subkey: Option<RawKey>,
     pub(super) sequence: u32,
     pub(super) wants_reply: bool,
@@ -74,36 +78,38 @@ impl Request {
     }
 
     fn read(token: &[u8]) -> Option<Self> {
-        let message = without_frame(token)?.strip_prefix(&REQUEST_ID)?;
-        let request = from_bytes::<ApReq>(message).ok()?.0;
-        let ticket = request.ticket.0.0;
-        let is_known = [&request.pvno.0, &ticket.tkt_vno.0].map(integer)
-            == [Some(VERSION.into()); 2]
-            && integer(&request.msg_type.0) == Some(REQUEST_TYPE);
+        let frame = der::content(APPLICATION, token)?;
+        let message = frame.strip_prefix(&MECHANISM)?.strip_prefix(&REQUEST_ID)?;
+        let request = Fields::inside(APPLICATION + REQUEST_TYPE, message)?;
+        let ticket = Fields::inside(APPLICATION + TICKET_TYPE, request.get(3)?)?;
+        let is_known = [request.get(0)?, ticket.get(0)?, request.get(1)?].map(integer)
+            == [VERSION, VERSION, REQUEST_TYPE].map(|it| Some(it.into()));
         let read = Self {
-            service: name(&ticket.sname.0, &ticket.realm.0),
-            ticket: Encrypted::read(ticket.enc_part.0)?,
-            authenticator: Encrypted::read(request.authenticator.0)?,
+            service: name(ticket.get(1)?, ticket.get(2)?)?,
+            ticket: Encrypted::read(ticket.get(3)?)?,
+            authenticator: Encrypted::read(request.get(4)?)?,
         };
         is_known.then_some(read)
     }
 }
 
 impl Encrypted {
-    fn read(data: der::EncryptedData) -> Option<Self> {
+    fn read(value: &[u8]) -> Option<Self> {
+        let fields = Fields::of(value)?;
         Some(Self {
-            kind: integer(&data.etype.0)?,
-            key_version: data.kvno.0.and_then(|version| unsigned(&version.0)),
-            cipher: data.cipher.0.0,
+            kind: integer(fields.get(0)?)?,
+            key_version: fields.get(1).and_then(unsigned),
+            cipher: der::content(OCTET_STRING, fields.get(2)?)?.to_vec(),
         })
     }
 }
 
 impl RawKey {
-    fn read(key: der::EncryptionKey) -> Option<Self> {
+    fn read(value: &[u8]) -> Option<Self> {
+        let fields = Fields::of(value)?;
         Some(Self {
-            kind: integer(&key.key_type.0)?,
-            bytes: key.key_value.0.0,
+            kind: integer(fields.get(0)?)?,
+            bytes: der::content(OCTET_STRING, fields.get(1)?)?.to_vec(),
         })
     }
 }
@@ -114,14 +120,14 @@ impl Ticket {
     }
 
     fn read(plain: &[u8]) -> Option<Self> {
-        let ticket = from_bytes::<der::EncTicketPart>(plain).ok()?.0;
-        let start = ticket.starttime.0.map_or(ticket.auth_time.0, |time| time.0);
+        let fields = Fields::inside(APPLICATION + TICKET_CONTENT_TYPE, plain)?;
         Some(Self {
-            client: name(&ticket.cname.0, &ticket.crealm.0),
-            session_key: RawKey::read(ticket.key.0)?,
-            start: seconds(&start.0)?,
-            end: seconds(&ticket.endtime.0.0)?,
-            is_invalid: has_flag(&ticket.flags.0, INVALID),
+            client: name(fields.get(2)?, fields.get(3)?)?,
+            session_key: RawKey::read(fields.get(1)?)?,
+            // Without a start time, a ticket is valid from the client's first authentication.
+            start: seconds(fields.get(6).or(fields.get(5))?)?,
+            end: seconds(fields.get(7)?)?,
+            is_invalid: has_flag(&from_bytes(fields.get(0)?).ok()?, INVALID),
         })
     }
 }
@@ -132,29 +138,30 @@ impl Authenticator {
     }
 
     fn read(plain: &[u8]) -> Option<Self> {
-        let read = from_bytes::<der::Authenticator>(plain).ok()?.0;
-        let checksum = read.cksum.0?.0;
-        if integer(&read.authenticator_vno.0)? != i64::from(VERSION)
-            || integer(&checksum.cksumtype.0)? != GSS_CHECKSUM
+        let fields = Fields::inside(APPLICATION + AUTHENTICATOR_TYPE, plain)?;
+        let checksum = Fields::of(fields.get(3)?)?;
+        if integer(fields.get(0)?)? != i64::from(VERSION)
+            || integer(checksum.get(0)?)? != GSS_CHECKSUM
         {
             return None;
         }
-        let flags = checksum.checksum.0.0.get(GSS_FLAGS_AT..GSS_FLAGS_AT + 4)?[0];
-        let subkey = match read.subkey.0 {
-            Some(key) => Some(RawKey::read(key.0)?),
+        let checksum = der::content(OCTET_STRING, checksum.get(1)?)?;
+        let flags = checksum.get(GSS_FLAGS_AT..GSS_FLAGS_AT + 4)?[0];
+        let subkey = match fields.get(6) {
+            Some(key) => Some(RawKey::read(key)?),
             None => None,
         };
+        let microseconds = fields.get(4)?;
+        let time = fields.get(5)?;
         Some(Self {
-            client: name(&read.cname.0, &read.crealm.0),
-            time: seconds(&read.ctime.0.0)?,
+            client: name(fields.get(1)?, fields.get(2)?)?,
+            time: seconds(time)?,
+            microseconds: integer(microseconds)?.clamp(0, 999_999),
             subkey,
-            sequence: read
-                .seq_number
-                .0
-                .map_or(Some(0), |number| unsigned(&number.0))?,
+            sequence: fields.get(7).map_or(Some(0), unsigned)?,
             wants_reply: flags & GSS_MUTUAL != 0,
             keeps_sequence: flags & GSS_REPLAY_OR_SEQUENCE != 0,
-            exact_time: (read.ctime.0, read.cusec.0),
+            exact_time: (from_bytes(time).ok()?, from_bytes(microseconds).ok()?),
         })
     }
 
@@ -178,47 +185,39 @@ impl Authenticator {
     }
 }
 
-fn encrypted_data(kind: EncryptionType, cipher: Vec<u8>) -> der::EncryptedData {
-    der::EncryptedData {
+fn encrypted_data(kind: EncryptionType, cipher: Vec<u8>) -> EncryptedData {
+    EncryptedData {
         etype: IntegerAsn1(vec![kind as u8]).into(),
         kvno: Optional(None),
         cipher: OctetStringAsn1(cipher).into(),
     }
 }
 
-/// A message in the frame of GSS-API. That is no ASN.1, but begins with a tag and a length as an octet string does.
+/// A message in the frame of GSS-API.
 pub(super) fn framed(id: [u8; 2], message: &[u8]) -> Option<Vec<u8>> {
-    let mut token = to_vec(&OctetStringAsn1([&MECHANISM[..], &id, message].concat())).ok()?;
-    *token.first_mut()? = INITIAL_TOKEN_TAG;
-    Some(token)
+    der::encode(APPLICATION, &[&MECHANISM[..], &id, message].concat())
 }
 
-/// What follows the object id.
-fn without_frame(token: &[u8]) -> Option<&[u8]> {
-    let (first, rest) = token.strip_prefix(&[INITIAL_TOKEN_TAG])?.split_first()?;
-    let further_length_bytes = first.checked_sub(0x80).unwrap_or(0);
-    rest.get(usize::from(further_length_bytes)..)?
-        .strip_prefix(&MECHANISM)
+/// `None` unless it is UTF-8. Java replaces invalid bytes, which gives different clients the same name.
+fn name(realm: &[u8], name: &[u8]) -> Option<KerberosName> {
+    let text = |value: &[u8]| String::from_utf8(der::content(GENERAL_STRING, value)?.to_vec()).ok();
+    let parts = der::elements(Fields::of(name)?.get(1)?)?;
+    Some(KerberosName {
+        parts: parts.into_iter().map(text).collect::<Option<_>>()?,
+        realm: text(realm)?,
+    })
 }
 
-fn name(name: &der::PrincipalName, realm: &der::Realm) -> KerberosName {
-    let text =
-        |text: &der::KerberosStringAsn1| String::from_utf8_lossy(text.0.as_bytes()).into_owned();
-    KerberosName {
-        parts: name.name_string.0.0.iter().map(text).collect(),
-        realm: text(realm),
-    }
-}
-
-fn integer(number: &IntegerAsn1) -> Option<i64> {
-    let (first, rest) = number.0.split_first().filter(|_| number.0.len() <= 8)?;
+fn integer(value: &[u8]) -> Option<i64> {
+    let bytes = der::content(INTEGER, value)?;
+    let (first, rest) = bytes.split_first().filter(|_| bytes.len() <= 8)?;
     let append = |high: i64, byte: &u8| high << 8 | i64::from(*byte);
     Some(rest.iter().fold(first.cast_signed().into(), append))
 }
 
 /// Some implementations write the upper half of these numbers as negative ones.
-fn unsigned(number: &IntegerAsn1) -> Option<u32> {
-    let number = integer(number)?;
+fn unsigned(value: &[u8]) -> Option<u32> {
+    let number = integer(value)?;
     u32::try_from(number)
         .or(i32::try_from(number).map(i32::cast_unsigned))
         .ok()
@@ -229,7 +228,8 @@ fn has_flag(flags: &KerberosFlags, number: usize) -> bool {
     byte.is_some_and(|byte| byte & (0x80 >> (number % 8)) != 0)
 }
 
-fn seconds(time: &GeneralizedTime) -> Option<i64> {
+fn seconds(value: &[u8]) -> Option<i64> {
+    let time = from_bytes::<KerberosTime>(value).ok()?.0;
     let month = time::Month::try_from(time.month()).ok()?;
     let date = time::Date::from_calendar_date(time.year().into(), month, time.day()).ok()?;
     let moment = date

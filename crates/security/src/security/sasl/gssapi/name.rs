@@ -20,6 +20,16 @@ impl KerberosName {
             realm: realm.to_owned(),
         })
     }
+
+    /// The same for all names that differ only in case, which Active Directory and Java's keytabs take for one.
+    pub(super) fn folded(&self) -> String {
+        self.to_string().to_lowercase()
+    }
+
+    /// Whether it is `HTTP/HOST`, for which HTTP clients get their tickets.
+    pub(super) fn is_http(&self) -> bool {
+        matches!(&self.parts[..], [service, _] if service.eq_ignore_ascii_case("HTTP"))
+    }
 }
 
 impl fmt::Display for KerberosName {

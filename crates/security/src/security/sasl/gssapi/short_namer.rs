@@ -56,11 +56,15 @@ impl ShortNamer {
             ));
         }
         let user = self.rules.iter().find_map(|rule| match rule {
-            Some(rule) => rule.apply(name),
-            None => (name.realm == self.default_realm).then(|| name.parts[0].clone()),
+            Some(rule) => Some((rule.apply(name)?, rule.case)),
+            None => (name.realm == self.default_realm).then(|| (name.parts[0].clone(), Case::Kept)),
         });
-        match user {
-            Some(user) if is_simple(&user) => Ok(user),
+        match user.map(|(user, case)| (user.is_ascii(), case.apply(user))) {
+            // The Kelvin sign becomes a k, and a dotless i an I. So the name could be that of another user.
+            Some((false, user)) if user.is_ascii() => Err(refused(
+                "the rule's change of case turns the name into ASCII, so it could pass for another one",
+            )),
+            Some((_, user)) if is_simple(&user) => Ok(user),
             Some(_) => Err(refused(
                 "the result of the rule is empty, or has a / or an @",
             )),
@@ -112,6 +116,7 @@ impl Rule {
         })
     }
 
+    /// The user name before the change of case.
     fn apply(&self, name: &KerberosName) -> Option<String> {
         if name.parts.len() != self.parts {
             return None;
@@ -135,7 +140,7 @@ impl Rule {
         if let Some((substitution, count)) = &self.substitution {
             text = substitution.replace(&text, *count);
         }
-        Some(self.case.apply(text))
+        Some(text)
     }
 }
 
@@ -186,6 +191,12 @@ mod tests {
                 Some("x"),
             ),
             ("RULE:[1:$1]s/.*//,DEFAULT", "alice@HOME", None),
+            ("DEFAULT", "prüfer@HOME", Some("prüfer")),
+            ("RULE:[1:$1]/L", "PRÜFER@HOME", Some("prüfer")),
+            ("RULE:[1:$1](\\w+)", "prüfer@HOME", None),
+            ("RULE:[1:$1]/L,DEFAULT", "\u{212a}afka@HOME", None),
+            ("RULE:[1:$1]/U", "adm\u{131}n@HOME", None),
+            ("RULE:[1:$1]s/ß/ss/U", "weiß@HOME", Some("WEISS")),
         ] {
             let found = namer(rules)
                 .unwrap()

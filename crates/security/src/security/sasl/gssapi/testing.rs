@@ -15,6 +15,8 @@ use crate::config::SystemProperties;
 use crate::config::sasl::kerberos::KerberosConfig;
 
 pub const SERVICE: &str = "kafka/broker@HOME";
+/// The object id of Kerberos 5.
+pub const KERBEROS: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 1, 2, 2];
 const SERVICE_KEY: [u8; 32] = [1; 32];
 const SESSION_KEY: [u8; 32] = [2; 32];
 const SUBKEY: [u8; 32] = [3; 32];
@@ -29,6 +31,8 @@ pub struct Client {
     pub encryption_type: u8,
     pub key_version: u8,
     pub ticket_flags: u32,
+    /// The size of the authorization data, in which Active Directory lists the groups.
+    pub pac_len: usize,
     pub start: i64,
     pub end: i64,
     pub time: i64,
@@ -46,6 +50,7 @@ impl Client {
             encryption_type: 18,
             key_version: 1,
             ticket_flags: 0,
+            pac_len: 0,
             start: now,
             end: now + 3600,
             time: now,
@@ -57,6 +62,14 @@ impl Client {
 
     pub fn first_token(&self) -> Vec<u8> {
         self.first_token_with(&self.ticket(), &self.authenticator())
+    }
+
+    /// The first token inside that of SPNEGO, which offers the mechanisms with these object ids.
+    pub fn spnego_token(&self, mechanisms: &[&[u8]]) -> Vec<u8> {
+        let ids = Vec::from_iter(mechanisms.iter().flat_map(|id| value(6, id)));
+        let offer = fields(&[(0, value(0x30, &ids)), (2, value(4, &self.first_token()))]);
+        let spnego = value(6, &[0x2b, 6, 1, 5, 5, 2]);
+        value(0x60, &[spnego, value(0xa0, &offer)].concat())
     }
 
     /// The first token, with these contents of its encrypted parts.
@@ -93,6 +106,7 @@ impl Client {
     pub fn ticket(&self) -> Vec<u8> {
         let [realm, client] = name(&self.name);
         let transited = fields(&[(0, number(1)), (1, value(4, b""))]);
+        let pac = fields(&[(0, number(1)), (1, value(4, &vec![0; self.pac_len]))]);
         let ticket = fields(&[
             (0, flags(self.ticket_flags)),
             (1, self.key_field(&SESSION_KEY)),
@@ -101,6 +115,7 @@ impl Client {
             (4, transited),
             (5, time(self.start)),
             (7, time(self.end)),
+            (10, value(0x30, &pac)),
         ]);
         value(0x63, &ticket)
     }
@@ -200,6 +215,11 @@ pub fn exchange(
         user = client.map(|it| it.principal.name().to_owned());
     }
     Ok(user)
+}
+
+/// The user who has sent this token of HTTP Negotiate. `now` is in seconds.
+pub fn negotiate(acceptor: &Acceptor, token: &[u8], now: i64) -> Result<String, KerberosError> {
+    Ok(acceptor.negotiate(token, Timestamp(now * 1000))?.0)
 }
 
 /// Reads the bytes as a keytab, as a `krb5.conf`, and as rules with a name in their last line.

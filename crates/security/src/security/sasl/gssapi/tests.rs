@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 use tempfile::TempDir;
 
-use super::testing::{Client, SERVICE, keytab};
+use super::testing::{Client, KERBEROS, SERVICE, keytab};
 use super::*;
 
 const NOW: i64 = 1_800_000_000;
@@ -260,7 +260,150 @@ fn a_keytab_without_a_usable_key_is_refused() {
     }
 }
 
+/// A keytab with one key of each of these services, in these versions.
+fn merged(keys: &[(&str, u8)]) -> Vec<u8> {
+    let entries = |(service, version): &(&str, u8)| keytab(service, &[(*version, 18)]).split_off(2);
+    [vec![5, 2], keys.iter().flat_map(entries).collect()].concat()
+}
+
+fn with_key(service: &str, key_version: u8) -> Client {
+    Client {
+        service: service.to_owned(),
+        key_version,
+        ..alice()
+    }
+}
+
+#[test]
+fn the_case_of_names_in_the_keytab_does_not_count() {
+    let keys = merged(&[("kafka/BROKER@HOME", 1), ("KAFKA/broker@home", 2)]);
+    let acceptor = open(&TempDir::new().unwrap(), &keys, "").unwrap();
+    for version in [1, 2] {
+        assert!(log_in(&acceptor, &with_key(SERVICE, version)).is_ok());
+    }
+    assert_eq!(
+        log_in(&acceptor, &with_key("kafka/Broker@HOME", 3)),
+        Err(KerberosError::KeyVersion {
+            needed: 3,
+            newest: 2
+        })
+    );
+}
+
+#[test]
+fn a_key_works_under_any_version_in_the_keytab() {
+    // The version is in front of the type, the length and the 32 bytes of the key.
+    let labelled = |version, label| {
+        let mut file = keytab(SERVICE, &[(version, 18)]);
+        let at = file.len() - 37;
+        file[at] = label;
+        file
+    };
+    for labels in [[0, 9], [1, 1], [2, 1], [7, 8]] {
+        let keys = [labelled(1, labels[0]), labelled(2, labels[1]).split_off(2)].concat();
+        let acceptor = open(&TempDir::new().unwrap(), &keys, "").unwrap();
+        let works = [1, 2, 3].map(|it| log_in(&acceptor, &with_key(SERVICE, it)).is_ok());
+        assert_eq!(works, [true, true, false], "{labels:?}");
+    }
+}
+
+#[test]
+fn names_may_be_utf_8_and_tickets_large() {
+    let acceptor = acceptor("");
+    for user in ["prüfer", "иван", "山田", "Ana María", "HOST$"] {
+        let client = Client {
+            service: "kafka/büro@HOME".to_owned(),
+            pac_len: 60_000,
+            ..Client::new(&format!("{user}@HOME"), NOW)
+        };
+        assert_eq!(log_in(&acceptor, &client), Ok(Some(user.to_owned())));
+    }
+    let client = Client::new("pr~fer@HOME", NOW);
+    let latin_1 = |mut part: Vec<u8>| {
+        let at = part.windows(3).position(|it| it == b"~fe").unwrap();
+        part[at] = 0xfc;
+        part
+    };
+    let token =
+        client.first_token_with(&latin_1(client.ticket()), &latin_1(client.authenticator()));
+    assert_eq!(
+        exchange(&acceptor, &[token]),
+        Err(KerberosError::UnreadableTicket)
+    );
+}
+
+#[test]
+fn keys_for_http_count_only_there_and_only_in_the_listeners_realm() {
+    let keys = merged(&[
+        (SERVICE, 1),
+        ("http/PROXY@HOME", 2),
+        ("HTTP/broker@AWAY", 3),
+        ("host/broker@HOME", 4),
+    ]);
+    let with_http = open(&TempDir::new().unwrap(), &keys, "").unwrap();
+    assert_eq!(with_http.missing_http_principal(), None);
+    for (version, expected) in [
+        (1, (true, true)),
+        (2, (true, false)),
+        (3, (false, false)),
+        (4, (false, false)),
+    ] {
+        let client = with_key("HTTP/proxy@HOME", version);
+        let by_http = testing::negotiate(&with_http, &client.spnego_token(&[KERBEROS]), NOW);
+        let found = (by_http.is_ok(), log_in(&with_http, &client).is_ok());
+        assert_eq!(found, expected, "version {version}");
+    }
+    let without = acceptor("");
+    assert_eq!(
+        without.missing_http_principal().unwrap(),
+        "HTTP/broker@HOME"
+    );
+    assert_eq!(
+        testing::negotiate(
+            &without,
+            &with_key("HTTP/broker@HOME", 2).first_token(),
+            NOW
+        ),
+        Err(KerberosError::NoHttpKey("HTTP/broker".to_owned()))
+    );
+}
+
+#[test]
+fn negotiate_answers_in_the_clients_form_and_refuses_ntlm_and_replays() {
+    const OF_WINDOWS: &[u8] = &[0x2a, 0x86, 0x48, 0x82, 0xf7, 0x12, 1, 2, 2];
+    const NTLM: &[u8] = &[0x2b, 6, 1, 4, 1, 0x82, 0x37, 2, 2, 10];
+    let acceptor = acceptor("");
+    let negotiate = |token: &[u8]| acceptor.negotiate(token, Timestamp(NOW * 1000));
+    for first in [KERBEROS, OF_WINDOWS] {
+        let token = alice().spnego_token(&[first, NTLM]);
+        let completed = [b"\xa1\x14\x30\x12\xa0\x03\x0a\x01\0\xa1\x0b\x06\x09", first].concat();
+        assert_eq!(negotiate(&token), Ok(("alice".to_owned(), Some(completed))));
+        assert_eq!(negotiate(&token), Err(KerberosError::Replay));
+    }
+    let mutual = Client {
+        gss_flags: 2,
+        ..alice()
+    };
+    let bare = mutual.first_token();
+    assert_eq!(negotiate(&bare).unwrap().1.unwrap()[0], 0x60);
+    assert_eq!(exchange(&acceptor, &[bare]), Err(KerberosError::Replay));
+    for token in [
+        alice().spnego_token(&[NTLM, KERBEROS]),
+        b"NTLMSSP\0\x01".to_vec(),
+    ] {
+        assert_eq!(negotiate(&token), Err(KerberosError::OtherMechanism));
+    }
+}
+
 proptest! {
+    #[test]
+    fn a_changed_spnego_token_logs_in_nobody_else(place in any::<prop::sample::Index>(), change in 1..=255_u8) {
+        let mut token = alice().spnego_token(&[KERBEROS]);
+        *place.get_mut(&mut token) ^= change;
+        let outcome = testing::negotiate(&acceptor(""), &token, NOW);
+        prop_assert!(outcome.is_err() || outcome == Ok("alice".to_owned()));
+    }
+
     #[test]
     fn a_changed_token_logs_in_nobody_else(place in any::<prop::sample::Index>(), change in 1..=255_u8) {
         let mut first = alice().first_token();

@@ -187,6 +187,11 @@ impl RefreshingJwks {
         lock(&self.fetched).elapsed() > self.policy.expiry
     }
 
+    /// Whether the last fetch has failed, so that an unknown key may be a valid one.
+    pub(in crate::security::sasl) fn is_failing(&self) -> bool {
+        lock(&self.failure).is_some()
+    }
+
     /// Returns after the first attempt to get the keys.
     pub(super) async fn has_asked(&self) {
         self.asked.notified().await;

@@ -37,6 +37,12 @@ pub enum StrimziError {
     OtherUser,
     #[error("the identity provider does not accept the client's id and secret")]
     WrongSecret,
+    /// The provider works, but does not accept what the client has sent.
+    #[error("{option} refuses the client: {reason}")]
+    Refused {
+        option: &'static str,
+        reason: String,
+    },
     #[error("{option} fails: {reason}")]
     Provider {
         option: &'static str,

@@ -108,7 +108,10 @@ impl Provider {
         let answer = self.ask(endpoint, &request, deadline).await;
         // Some providers answer a malformed token like this.
         if let Ok((StatusCode::BAD_REQUEST, _)) = answer {
-            return Err(failed(endpoint, HttpError::Status(StatusCode::BAD_REQUEST)));
+            return Err(refused(
+                endpoint,
+                HttpError::Status(StatusCode::BAD_REQUEST),
+            ));
         }
         self.noted(answer.and_then(|answer| json(endpoint, answer)))
     }
@@ -124,7 +127,10 @@ impl Provider {
             authorization: Some(bearer(token)),
             form: None,
         };
-        json(endpoint, self.ask(endpoint, &request, deadline).await?)
+        match self.ask(endpoint, &request, deadline).await? {
+            (status, _) if is_refusal(status) => Err(refused(endpoint, HttpError::Status(status))),
+            answer => json(endpoint, answer),
+        }
     }
 
     /// A token for a client's id and secret.
@@ -143,8 +149,11 @@ impl Provider {
         if status == StatusCode::UNAUTHORIZED {
             return Err(StrimziError::WrongSecret);
         }
-        let token = token_in(status, &body, 0).map_err(|error| failed(endpoint, error))?;
-        Ok(token.value)
+        match token_in(status, &body, 0) {
+            Ok(token) => Ok(token.value),
+            Err(error) if is_refusal(status) => Err(refused(endpoint, error)),
+            Err(error) => Err(failed(endpoint, error)),
+        }
     }
 
     async fn ask(
@@ -217,6 +226,18 @@ fn json(
     }
     let object = serde_json::from_slice(&body).ok().filter(Value::is_object);
     object.ok_or_else(|| failed(endpoint, "its answer is no JSON object"))
+}
+
+/// Whether the answer is about the client's token or secret, and no failure of the provider.
+fn is_refusal(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 400 | 401 | 403)
+}
+
+fn refused((option, _): Endpoint<'_>, reason: impl ToString) -> StrimziError {
+    StrimziError::Refused {
+        option,
+        reason: reason.to_string(),
+    }
 }
 
 fn failed((option, _): Endpoint<'_>, reason: impl ToString) -> StrimziError {
