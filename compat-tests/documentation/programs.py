@@ -35,6 +35,7 @@ DEBIAN = {"curl": "curl", "kcat": "kcat", "openssl": "openssl", "strace": "strac
 ELSEWHERE = {
     "apt": "a package registry", "apt-get": "a package registry", "docker": "a container engine", "helm": "a Kubernetes cluster",
     "kubectl": "a Kubernetes cluster", "podman": "a container engine", "rustup": "its servers", "systemctl": "systemd", "journalctl": "systemd",
+    "samba-tool": "a domain controller", "ldbmodify": "a domain controller",
 }
 
 

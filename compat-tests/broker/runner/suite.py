@@ -185,7 +185,7 @@ def a_change_selects_what_it_can_break(_context: Context) -> None:
     """Pages, tests, features with long suites, code that all requests pass, and a suite that another one imports from."""
     for paths, expected in (("", ""), ("README.md", "documentation"), ("docs/limits.md docs/backup.md", "tests backup documentation"),
                             ("crates/storage/src/backup/tests.rs tests/src/lib.rs", "clippy tests"),
-                            ("crates/security/src/security/sasl/gssapi/keytab.rs", "clippy tests kerberos"),
+                            ("crates/security/src/security/sasl/gssapi/keytab.rs", "clippy tests active-directory kerberos"),
                             ("crates/metadata/src/metadata/healing.rs", "clippy tests balancing full-disks healing sequences rebalance"),
                             ("crates/broker/src/network/connection.rs", "clippy tests gate"),
                             ("deploy/python/ottla/__init__.py", "scripts in-tests in-tests-long"), ("docs/helm.md", "helm documentation"),
