@@ -14,6 +14,7 @@ use super::download::Download;
 use super::exit::{Exit, fail};
 use super::{ConfigArgs, load};
 
+mod demand;
 mod records;
 mod source;
 mod target;

@@ -1,4 +1,4 @@
-//! The topic into which records are restored: it is created or checked, and made to accept and keep old timestamps.
+//! The topic into which records are restored: it is created or checked, and made to accept them as they are.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +8,8 @@ use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
+use super::demand::Demand;
+use super::records;
 use super::source::Source;
 use crate::cli::configs::{self, Change, OF_TOPIC, TOPIC};
 use crate::cli::connect::CommandError;
@@ -21,6 +23,9 @@ use crate::telemetry::log::rfc3339;
 
 const NO_LIMIT: &str = "9223372036854775807";
 const RETENTION: &str = "retention.ms";
+const POLICY: &str = key_name!("cleanup.policy");
+/// The configs that limit the size of a batch.
+const BATCH_LIMITS: [&str; 2] = [key_name!("max.message.bytes"), key_name!("segment.bytes")];
 
 /// A topic that is ready for the records.
 pub(super) struct Target {
@@ -96,7 +101,15 @@ impl Target {
         }
         let (now, times) = (SystemClock.now(), times(source));
         check_retention(client, source, name, &configs, is_new).await?;
-        let lifted = obstacles(&configs, times, now);
+        let limit = BATCH_LIMITS
+            .iter()
+            .filter_map(|key| size(&configs, key))
+            .min();
+        let compression_type = configs::value(&configs, key_name!("compression.type"));
+        let mut demand = Demand::new(limit.unwrap_or(usize::MAX), compression_type);
+        records::survey(&source.logs, &mut demand).await?;
+        let lifted = obstacles(&configs, &demand, times, now);
+        check_allowed(client, name, &lifted).await?;
         let reset = lifted.iter().map(|(key, _)| {
             let is_own = |one: &&DescribeConfigsResourceResult| {
                 *one.name == **key && one.config_source == OF_TOPIC
@@ -126,6 +139,9 @@ impl Target {
             eprintln!(
                 "To keep the records as they were, {key} of {name} is changed until the end, and then set back to {old}."
             );
+        }
+        if self.lifted.iter().any(|(key, _)| key == POLICY) {
+            eprintln!("Some records have no key. Compaction will delete them.");
         }
         alter(client, name, &self.lifted).await?;
         let mut leaders = Vec::new();
@@ -159,6 +175,27 @@ impl Target {
             false => alter(client, &self.name, &self.reset).await,
         }
     }
+}
+
+/// Fails with advice if the cluster would refuse the changes that the records need.
+async fn check_allowed(
+    client: &Client,
+    name: &str,
+    changes: &[Change],
+) -> Result<(), CommandError> {
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let resource = (name.to_owned(), changes.to_vec());
+    let checked = configs::validate(&*client.any().await?, TOPIC, &[resource]).await;
+    checked.map_err(|error| {
+        let options = String::from_iter(changes.iter().map(|(key, value)| {
+            format!(" --config {key}={}", value.as_deref().unwrap_or_default())
+        }));
+        CommandError::Failed(format!(
+            "{error}\nno record is written: {name} takes them only after `ottla topic alter {name}{options}`"
+        ))
+    })
 }
 
 async fn alter(client: &Client, name: &str, changes: &[Change]) -> Result<(), ClientError> {
@@ -207,9 +244,14 @@ fn number(configs: &[DescribeConfigsResourceResult], key: &str) -> Option<i64> {
     configs::value(configs, key)?.parse().ok()
 }
 
+fn size(configs: &[DescribeConfigsResourceResult], key: &str) -> Option<usize> {
+    number(configs, key)?.try_into().ok()
+}
+
 /// The changes without which the broker would refuse records, or overwrite timestamps from these `times`.
 fn obstacles(
     configs: &[DescribeConfigsResourceResult],
+    demand: &Demand,
     times: Option<(Timestamp, Timestamp)>,
     now: Timestamp,
 ) -> Vec<Change> {
@@ -239,6 +281,27 @@ fn obstacles(
     for key in schema_validation::SWITCHES.as_flattened() {
         lift(key, configs::value(configs, key) == Some("true"), "false");
     }
+    let of_batch = BATCH_LIMITS.map(|key| (key, demand.batch_bytes));
+    let of_record = (
+        key_name!("max.decompressed.message.bytes"),
+        demand.record_bytes,
+    );
+    for (key, bytes) in of_batch.into_iter().chain([of_record]) {
+        let is_too_low = size(configs, key).is_some_and(|limit| limit < bytes);
+        lift(key, is_too_low, &bytes.to_string());
+    }
+    // Retention must not begin in a topic that is only compacted. An empty policy keeps all records.
+    let policy = configs::value(configs, POLICY).unwrap_or_default();
+    let without_compaction = if policy.contains("delete") {
+        "delete"
+    } else {
+        ""
+    };
+    lift(
+        POLICY,
+        demand.lacks_keys && policy.contains("compact"),
+        without_compaction,
+    );
     changes
 }
 
@@ -251,9 +314,7 @@ async fn check_retention(
     configs: &[DescribeConfigsResourceResult],
     is_new: bool,
 ) -> Result<(), CommandError> {
-    if configs::value(configs, key_name!("cleanup.policy"))
-        .is_some_and(|policy| !policy.contains("delete"))
-    {
+    if configs::value(configs, POLICY).is_some_and(|policy| !policy.contains("delete")) {
         return Ok(());
     }
     let largest = source.logs.iter().map(|(_, log)| log.bytes).max();
