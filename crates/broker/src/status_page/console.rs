@@ -8,6 +8,7 @@
 //! | `routes.rs` | the table of all paths |
 //! | `admission.rs` | logins, and the guard against other web sites |
 //! | `action.rs`, `actions.rs`, `writing.rs`, `search.rs` | the fields of each form, and its command line |
+//! | `draft.rs`, `placement.rs` | the bytes and the partition of a record that a form writes |
 //! | `form.rs`, `tickets.rs` | shows a form, and carries it out at most once |
 //! | `lists.rs`, `download.rs` | what only reads |
 //! | `session.rs` | runs a command as the visitor |
@@ -47,10 +48,15 @@ mod command_line;
 mod config_table;
 mod digest;
 mod download;
+mod draft;
 mod fields;
 mod form;
 pub mod fuzzing;
+mod header_lines;
+mod key_sample;
+mod line_ends;
 mod lists;
+mod placement;
 mod previewed;
 mod routes;
 mod search;

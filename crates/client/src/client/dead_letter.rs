@@ -12,12 +12,22 @@ const ORIGINS: [&str; 6] = [
     "__streams.errors.",
     "__dlq.errors.",
 ];
-/// How the other headers about a failure begin.
-const FAILURES: [&str; 4] = [
+/// How the headers about a failure begin. Applications have their own with `x-original-` and `x-exception-`.
+const FAILURES: [&str; 14] = [
     "kafka_dlt-",
+    "kafka_original-",
     "kafka_exception-",
     "retry_topic-",
-    "x-exception-",
+    "x-original-topic",
+    "x-original-partition",
+    "x-original-offset",
+    "x-original-timestamp",
+    "x-exception-fqcn",
+    "x-exception-message",
+    "x-exception-stacktrace",
+    "__connect.errors.",
+    "__streams.errors.",
+    "__dlq.errors.",
 ];
 
 /// Where a record was when its processing failed.
@@ -57,8 +67,7 @@ pub fn partition_in(headers: RecordHeaders<'_>, topic: &str) -> Option<i32> {
 
 /// Whether a dead letter has the header `name` because of its failure.
 pub fn is_of_failure(name: &[u8]) -> bool {
-    let mut prefixes = ORIGINS.iter().chain(&FAILURES);
-    prefixes.any(|it| name.starts_with(it.as_bytes()))
+    FAILURES.iter().any(|it| name.starts_with(it.as_bytes()))
 }
 
 fn is_named(name: &[u8], prefix: &str, suffix: &str) -> bool {

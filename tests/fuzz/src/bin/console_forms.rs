@@ -23,7 +23,10 @@ fn fill_corpus() {
         "write?topic=a&key=1&key-schema=7&value={\"a\":[1,null]}&value-schema=latest",
         "write?topic=-a&null=on",
         "send-again?topic=a&partition=0&offset=7&to-topic=b&to-partition=1&keeps-time=on",
-        "edit?topic=a&partition=0&offset=7&to-topic=b&value=v&kept={\"keyBase64\":\"AA==\",\"headers\":[]}",
+        "edit?topic=a&partition=0&offset=7&to-topic=b&value=v%0Aw&headers={\"key\":\"h\"}&keeps-time=on\
+         &stored={\"keyBase64\":\"/w==\",\"value\":\"a\\r\\nb\",\"timestamp\":1,\
+         \"headers\":[{\"key\":\"x-original-topic\",\"value\":\"b\"},{\"key\":\"x-original-partition\",\"value\":\"1\"}]}",
+        "write?topic=a&key=k&value=v&partitioner=crc32",
         "send-all?topic=a&partition=0,1&from=-2h&key=k&text=t&to-topic=b&previewed=1:2",
         "configure?topic=a&before=retention.ms%3D1&set.cleanup.policy=compact",
         "skip?group=g&topic=a&partition=0&previewed=a:0%3D2",
@@ -161,13 +164,16 @@ fn take_word(text: &mut &str) -> String {
     String::from_utf8(word).expect("UTF-8")
 }
 
-/// The input of `ottla produce --json` is one record, which has no other fields than a key, a value and headers.
+/// The input of `ottla produce --json` is one record, which has no other fields than a key, a value, headers and a
+/// timestamp.
 fn check_record(record: &str) {
     match serde_json::from_str::<Map<String, Value>>(record) {
         Ok(mut fields) => {
             fields.remove("headers");
             assert!(fields.remove("key").is_some() != fields.remove("keyBase64").is_some());
-            assert!(fields.keys().eq(["value"]));
+            assert!(fields.remove("value").is_some() != fields.remove("valueBase64").is_some());
+            fields.remove("timestamp");
+            assert!(fields.is_empty());
         }
         // The record is one level deeper than its value.
         Err(error) => assert!(error.to_string().starts_with("recursion limit"), "{error}"),

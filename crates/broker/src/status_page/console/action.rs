@@ -37,6 +37,8 @@ pub(super) struct Action {
     pub(super) guard: Guard,
     /// Fills in a new form.
     pub(super) prepare: fn(&Session, &mut Values) -> Result<(), String>,
+    /// Adds the values that the command needs besides the fields, for each request. It may set `warning`.
+    pub(super) resolve: fn(&Session, &mut Values) -> Result<(), String>,
     pub(super) command: fn(&Values) -> Result<CommandLine, String>,
     pub(super) done: &'static str,
     /// The page that shows the result.

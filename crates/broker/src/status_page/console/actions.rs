@@ -33,6 +33,7 @@ pub(super) const CREATE_TOPIC: Action = Action {
     ],
     guard: Guard::None,
     prepare: |_, _| Ok(()),
+    resolve: |_, _| Ok(()),
     command: |form| {
         Ok(CommandLine::on("topic create", form.get("topic"))
             .option("partitions", form.get("partitions"))
@@ -67,6 +68,7 @@ pub(super) const CONFIGURE: Action = Action {
         Ok(())
     },
     // Only what the visitor has changed, so that the changes of others in the meantime stay.
+    resolve: |_, _| Ok(()),
     command: |form| {
         let before = form.pairs("before")?;
         let now = config_table::chosen(form)?;
@@ -99,6 +101,7 @@ pub(super) const ADD_PARTITIONS: Action = Action {
         form.set("partitions", count + 1);
         Ok(())
     },
+    resolve: |_, _| Ok(()),
     command: |form| {
         Ok(CommandLine::on("topic alter", form.get("topic"))
             .option("partitions", form.get("partitions")))
@@ -114,6 +117,7 @@ pub(super) const EMPTY: Action = Action {
     fields: &[],
     guard: Guard::TypedName,
     prepare: |_, _| Ok(()),
+    resolve: |_, _| Ok(()),
     command: |form| {
         Ok(
             CommandLine::on("topic trim --before end --execute", form.get("topic"))
@@ -131,6 +135,7 @@ pub(super) const DELETE_TOPIC: Action = Action {
     fields: &[],
     guard: Guard::TypedName,
     prepare: |_, _| Ok(()),
+    resolve: |_, _| Ok(()),
     command: |form| {
         Ok(CommandLine::on("topic delete", form.get("topic")).option("id", form.get("id")))
     },
@@ -158,6 +163,7 @@ pub(super) const RESET_OFFSETS: Action = Action {
     ],
     guard: Guard::Preview,
     prepare: |_, _| Ok(()),
+    resolve: |_, _| Ok(()),
     command: |form| {
         Ok(CommandLine::on("group reset-offsets", form.exact("group"))
             .option("to", without_grouping(form.get("to")))
@@ -174,6 +180,7 @@ pub(super) const SKIP: Action = Action {
     fields: &[],
     guard: Guard::Preview,
     prepare: |_, _| Ok(()),
+    resolve: |_, _| Ok(()),
     command: |form| {
         let partition = format!("{}:{}", form.get("topic"), form.get("partition"));
         Ok(
@@ -192,6 +199,7 @@ pub(super) const DELETE_GROUP: Action = Action {
     fields: &[],
     guard: Guard::TypedName,
     prepare: |_, _| Ok(()),
+    resolve: |_, _| Ok(()),
     command: |form| Ok(CommandLine::on("group delete", form.exact("group"))),
     done: "The group is deleted.",
     result: |_| link("/groups"),

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 /// No form has more. Further ones are ignored.
 const MAX_FIELDS: usize = 100;
 /// Most lines or words in a field that is a list.
-const MAX_ITEMS: usize = 1000;
+pub(super) const MAX_ITEMS: usize = 1000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -25,6 +25,10 @@ pub(super) enum Kind {
     /// A text with this many rows.
     Text(u8),
     Checkbox,
+    /// One of these values, each with its label.
+    Choice(&'static [(&'static str, &'static str)]),
+    /// A sentence for the user, which stays when the form is shown again.
+    Notice,
     Hidden,
 }
 
@@ -44,6 +48,18 @@ impl Field {
         match kind {
             Kind::Hidden => html! { input type="hidden" name=(name) value=(value); },
             Kind::ConfigTable => html! {},
+            Kind::Notice => html! {
+                p.state hidden[value.is_empty()] { (value) }
+                input type="hidden" name=(name) value=(value);
+            },
+            Kind::Choice(choices) => html! {
+                label {
+                    (title)
+                    select name=(name) {
+                        @for (choice, text) in choices { option value=(choice) selected[*choice == value] { (text) } }
+                    }
+                }
+            },
             Kind::Checkbox => {
                 html! { label.check { input type="checkbox" name=(name) checked[values.has(name)]; (title) } }
             }

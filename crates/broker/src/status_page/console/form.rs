@@ -22,6 +22,8 @@ const TYPED_NAME: Field = Field(
 );
 /// Most topics that a field suggests.
 const MAX_SUGGESTED: usize = 1000;
+/// Most bytes of a command that is shown. It can contain a stored record of any size.
+const MAX_SHOWN_COMMAND: usize = 4 << 20;
 
 struct Form<'a> {
     session: &'a Session,
@@ -63,7 +65,8 @@ pub(super) fn answer(
             let id = session.topic(values.get("topic"))?.id();
             values.set("id", id);
         }
-        (action.prepare)(session, &mut values)
+        (action.prepare)(session, &mut values)?;
+        (action.resolve)(session, &mut values)
     };
     if let Err(reason) = complete() {
         return session.page(
@@ -81,7 +84,12 @@ pub(super) fn answer(
     };
     match posted {
         None => form.page(&State::New),
-        Some(_) if form.values.has("only-command") => form.page(&State::Unsent),
+        Some(_) if form.values.has("only-command") => {
+            match (action.resolve)(session, &mut form.values) {
+                Ok(()) => form.page(&State::Unsent),
+                Err(reason) => form.page(&State::Refused(reason)),
+            }
+        }
         Some(_) => form
             .send()
             .unwrap_or_else(|reason| form.page(&State::Refused(reason))),
@@ -126,19 +134,26 @@ impl Form<'_> {
     }
 
     fn send(&mut self) -> Result<Answer, String> {
-        let (session, action, values) = (self.session, self.action, &self.values);
-        let ticket = self.tickets.find(self.user(), values.get("ticket")).ok_or(
+        let (session, action) = (self.session, self.action);
+        let ticket = self.tickets.find(self.user(), self.values.get("ticket")).ok_or(
             "this form has expired, or is from another node. Check that it was not carried out before, and send it again",
         )?;
+        (action.resolve)(session, &mut self.values)?;
+        let values = &self.values;
         let typed = (action.command)(values)?;
+        let is_warned = !values.has("warning") || values.get("warning") == values.get("warned");
         let line = match action.guard {
             Guard::TypedName if values.get("confirmation") != self.name().trim() => {
                 return Err("the name that you have typed differs".to_owned());
             }
+            Guard::None if !is_warned => return Ok(self.page(&State::New)),
             Guard::None | Guard::TypedName => typed,
             Guard::Preview => {
                 let previewed = action.previewed(values);
-                if !(values.has("execute") && ticket.has_previewed([&typed, &previewed])) {
+                if !(values.has("execute")
+                    && is_warned
+                    && ticket.has_previewed([&typed, &previewed]))
+                {
                     let shown = action.preview(session, &mut self.values, &typed)?;
                     return Ok(self.page(&State::Previewed(typed, shown)));
                 }
@@ -216,10 +231,16 @@ impl Form<'_> {
         let content = html! {
             (self.heading())
             @if let State::Refused(reason) = state { (alert(reason)) }
+            @if values.has("warning") {
+                p.state #warning role="alert" {
+                    strong { "Warning: " } (values.get("warning")) " Nothing is written until you send the form again."
+                }
+            }
             form.action method="post" {
                 @if !action.explanation.is_empty() { p { (action.explanation) } }
                 @for (number, field) in fields.enumerate() { (self.field(field, number == 0)) }
                 @for name in ["id", "previewed"] { input type="hidden" name=(name) value=(values.get(name)); }
+                input type="hidden" name="warned" value=(values.get("warning"));
                 input type="hidden" name="ticket" value=(ticket);
                 p.actions {
                     @if action.guard == Guard::Preview {
@@ -236,7 +257,8 @@ impl Form<'_> {
             }
             h2 { "The same as a command" }
             pre #command {
-                @match command {
+                @match command.map(|it| it.to_string()) {
+                    Ok(line) if line.len() > MAX_SHOWN_COMMAND => { "# The command is too long to show." }
                     Ok(line) => { (line) }
                     Err(_) => { "# Complete the form first." }
                 }

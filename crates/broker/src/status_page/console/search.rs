@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 
 use maud::{Markup, html};
+use ottla_config::key_name;
 
 use super::action::{About, Action, Guard};
 use super::command_line::{CommandLine, Input};
 use super::fields::Values;
 use super::lists;
+use super::placement::{self, PARTITIONER};
 use super::previewed::Previewed;
 use super::session::Session;
 use super::stored_record::StoredRecord;
@@ -15,7 +17,9 @@ use super::writing::{KEEPS_TIME, TO_TOPIC};
 use crate::client::place::Place;
 use crate::client::schema_decoder::Side;
 use crate::clock::{Clock, SystemClock};
+use crate::config::dynamic::effective_text;
 use crate::config::schema_validation;
+use crate::config::topic::topic_key;
 use crate::security::{Operation, Resource};
 use crate::status_page::layout::records_url;
 use crate::status_page::records::query::Query;
@@ -90,8 +94,8 @@ impl Search {
 pub(super) const SEND_ALL: Action = Action {
     title: "Send all again",
     about: About::Search,
-    explanation: "All committed records that the search finds are copied byte for byte, and their keys decide the partitions.",
-    fields: &[TO_TOPIC, KEEPS_TIME],
+    explanation: "All committed records that the search finds are copied byte for byte, each to the partition of its key's other records.",
+    fields: &[TO_TOPIC, PARTITIONER, KEEPS_TIME],
     guard: Guard::Preview,
     prepare: |session, form| {
         let first = source(form, "").option("max-messages", 1);
@@ -99,9 +103,14 @@ pub(super) const SEND_ALL: Action = Action {
         form.set(
             "to-topic",
             record
-                .map(|it| it.destination(form.get("topic")).to_owned())
+                .map(|it| it.destination(form.get("topic")))
                 .unwrap_or_default(),
         );
+        Ok(())
+    },
+    resolve: |session, form| {
+        let topic = form.get("to-topic").to_owned();
+        placement::decide(session, form, &topic, None);
         Ok(())
     },
     command: |form| Ok(sending(form, source(form, ""), None)),
@@ -140,9 +149,10 @@ fn source(form: &Values, time: &str) -> CommandLine {
 }
 
 fn sending(form: &Values, source: CommandLine, previewed: Option<Previewed>) -> CommandLine {
-    CommandLine::on("produce --json --repartition", form.get("to-topic"))
+    let line = CommandLine::on("produce --json", form.get("to-topic"))
         .flag("now", !form.has("keeps-time"))
-        .reading(Input::Records(Box::new(source), previewed))
+        .reading(Input::Records(Box::new(source), previewed));
+    placement::with_options(line, form)
 }
 
 /// The command that sends the records of a preview, and no others.
@@ -175,6 +185,27 @@ fn check_schema_ids(session: &Session, topic: &str, record: &StoredRecord) -> Re
     }
 }
 
+/// The same for a record without a key in a compacted topic.
+fn check_key(session: &Session, topic: &str, record: &StoredRecord) -> Result<(), String> {
+    if record.part(Side::Key).is_some() {
+        return Ok(());
+    }
+    let configs = &session.image.configs;
+    let layers = configs.layers(&session.config, configs.topic(topic));
+    let policy = topic_key(key_name!("cleanup.policy")).and_then(|it| effective_text(it, &layers));
+    if policy.is_some_and(|it| it.contains("compact"))
+        && session
+            .visitor
+            .may(Operation::Write, Resource::Topic(topic))
+    {
+        return Err(format!(
+            "{topic} is compacted, and {} has no key. Leave it out of the search",
+            record.name()
+        ));
+    }
+    Ok(())
+}
+
 /// Runs the search, notes in the form what it has found, and shows that.
 pub(super) fn preview(session: &Session, form: &mut Values) -> Result<Markup, String> {
     let to_topic = session.topic(form.get("to-topic"))?.name();
@@ -186,14 +217,15 @@ pub(super) fn preview(session: &Session, form: &mut Values) -> Result<Markup, St
     for record in StoredRecord::all_in(&output) {
         count += 1;
         check_schema_ids(session, to_topic, &record)?;
-        origins.extend(record.origin().map(str::to_owned));
+        check_key(session, to_topic, &record)?;
+        origins.extend(record.origin());
         if rows.len() < SHOWN {
             let key = record.0["key"]
                 .as_str()
                 .or(record.0["keyBase64"].as_str())
                 .unwrap_or_default();
             let [partition, offset] = ["partition", "offset"].map(|it| record.0[it].to_string());
-            let origin = record.origin().unwrap_or_default().to_owned();
+            let origin = record.origin().unwrap_or_default();
             rows.push(vec![
                 partition,
                 offset,

@@ -32,7 +32,7 @@ use crate::telemetry::http::html::Link;
 /// Proxies usually wait for a minute.
 const TIME_LIMIT: Duration = Duration::from_secs(45);
 /// How long a new form waits for the record from which it is filled in.
-const LOOK_LIMIT: Duration = Duration::from_secs(5);
+pub(super) const LOOK_LIMIT: Duration = Duration::from_secs(5);
 /// Limit of what one command passes to the next, which are records as JSON.
 const MAX_PIPED: usize = 32 << 20;
 
@@ -166,10 +166,31 @@ impl Session {
 
     /// The last record of one of a topic's partitions, if it may have a schema and the visitor may read it.
     pub(super) fn newest_record(&self, topic: &str) -> Option<StoredRecord> {
-        let may_read = self.config.ottla.ottla_http_records_enable
-            && self.visitor.may(Operation::Read, Resource::Topic(topic));
         let line = CommandLine::on("consume --json --max-messages 1", topic).option("from", -1);
-        (may_read && self.schemas.is_some()).then(|| self.first_record(&line).ok()?)?
+        (self.may_read(topic) && self.schemas.is_some())
+            .then(|| self.first_record(&line).ok()?)?
+    }
+
+    /// The records of `topic` that this command line prints within `limit`, or none if the visitor may not read them.
+    /// `None` if it fails before the first one. Blocks.
+    pub(super) fn glance(
+        &self,
+        topic: &str,
+        line: &CommandLine,
+        limit: Duration,
+    ) -> Option<Vec<StoredRecord>> {
+        if !self.may_read(topic) {
+            return Some(Vec::new());
+        }
+        let pipe = Pipe::default();
+        let outcome = self.run_into(line, Box::new(pipe.clone()), &self.shutdown, limit);
+        let records = Vec::from_iter(StoredRecord::all_in(&pipe.0.take()));
+        (outcome.is_ok() || !records.is_empty()).then_some(records)
+    }
+
+    fn may_read(&self, topic: &str) -> bool {
+        self.config.ottla.ottla_http_records_enable
+            && self.visitor.may(Operation::Read, Resource::Topic(topic))
     }
 
     /// All records that `ottla consume` prints with this command line. Fails if some are missing. Blocks.

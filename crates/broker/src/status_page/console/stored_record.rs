@@ -5,30 +5,9 @@ use base64::engine::general_purpose::STANDARD;
 use ottla_schema::wire::{self, SchemaId};
 use serde_json::Value;
 
+use crate::client::dead_letter;
+use crate::client::producer::RecordHeaders;
 use crate::client::schema_decoder::Side;
-
-/// The headers in which dead letters name the topic that they come from: those of Spring's two recoverers and of its
-/// Cloud Stream, of Connect, of Streams, and of share groups.
-const ORIGINS: [&str; 6] = [
-    "kafka_dlt-original-topic",
-    "kafka_original-topic",
-    "x-original-topic",
-    "__connect.errors.topic",
-    "__streams.errors.topic",
-    "__dlq.errors.topic",
-];
-/// How the headers begin that describe the failure of a dead letter.
-const OF_FAILURES: [&str; 9] = [
-    "kafka_dlt-",
-    "kafka_original-",
-    "kafka_exception-",
-    "retry_topic-",
-    "x-original-",
-    "x-exception-",
-    "__connect.errors.",
-    "__streams.errors.",
-    "__dlq.errors.",
-];
 
 /// Its key and value are not decoded.
 pub(super) struct StoredRecord(pub(super) Value);
@@ -69,47 +48,65 @@ impl StoredRecord {
 
     /// The schema that its key or value names, and the payload.
     pub(super) fn payload(&self, side: Side) -> Option<(SchemaId, Vec<u8>)> {
-        let named = self
+        let mut named = self
             .headers()
+            .iter()
             .filter(|it| it["key"].as_str().map(str::as_bytes) == Some(side.header()));
         let part = self.part(side)?;
-        let header = named.last().and_then(|it| bytes(it, "value"));
+        let header = named.next_back().and_then(|it| bytes(it, "value"));
         wire::split(&part, header.as_deref()).map(|(id, payload)| (id, payload.into_owned()))
     }
 
-    fn headers(&self) -> impl Iterator<Item = &Value> {
-        self.0["headers"].as_array().into_iter().flatten()
+    pub(super) fn headers(&self) -> &[Value] {
+        self.0["headers"].as_array().map_or(&[], Vec::as_slice)
     }
 
-    /// The headers that its producer has given it.
-    pub(super) fn own_headers(&self) -> impl Iterator<Item = &Value> {
-        let is_of_failure = |name: &str| OF_FAILURES.iter().any(|it| name.starts_with(it));
-        self.headers()
-            .filter(move |it| !it["key"].as_str().is_some_and(is_of_failure))
+    fn with_headers<T>(&self, visit: impl FnOnce(RecordHeaders<'_>) -> T) -> T {
+        let all = self.headers().iter();
+        let all =
+            Vec::from_iter(all.filter_map(|it| Some((bytes(it, "key")?, bytes(it, "value")))));
+        visit(&Vec::from_iter(
+            all.iter().map(|(key, value)| (&key[..], value.as_deref())),
+        ))
     }
 
-    /// The topic that a dead letter comes from. One that has failed in several topics names the first of them first.
-    pub(super) fn origin(&self) -> Option<&str> {
-        let is_origin = |header: &&Value| {
-            header["key"]
-                .as_str()
-                .is_some_and(|it| ORIGINS.contains(&it))
+    /// The headers from its producer, and those that describe its failure if it is a dead letter in `topic`.
+    pub(super) fn own_and_failure_headers(&self, topic: &str) -> (Vec<Value>, Vec<Value>) {
+        let is_dead = self.origin().is_some_and(|it| it != topic);
+        let is_of_failure = |header: &Value| {
+            is_dead && bytes(header, "key").is_some_and(|it| dead_letter::is_of_failure(&it))
         };
-        self.headers().find(is_origin)?["value"].as_str()
+        self.headers()
+            .iter()
+            .cloned()
+            .partition(|it| !is_of_failure(it))
+    }
+
+    /// The topic that a dead letter first comes from.
+    pub(super) fn origin(&self) -> Option<String> {
+        self.with_headers(|it| Some(dead_letter::origins(it).first()?.topic.to_owned()))
+    }
+
+    /// The partition of `topic` that a dead letter comes from.
+    pub(super) fn partition_in(&self, topic: &str) -> Option<i64> {
+        self.with_headers(|it| dead_letter::partition_in(it, topic))
+            .map(i64::from)
     }
 
     /// Where to send it from `topic`. Empty if the visitor has to say that.
-    pub(super) fn destination<'a>(&'a self, topic: &'a str) -> &'a str {
+    pub(super) fn destination(&self, topic: &str) -> String {
         let words = topic.rsplit(['.', '-', '_']);
         let is_for_dead_letters = words
             .take(2)
             .any(|it| ["dlt", "dlq", "dead"].contains(&&*it.to_lowercase()));
         match self.origin() {
             // A share group may leave the content out, and a null value would delete a key.
-            Some(_) if Side::BOTH.into_iter().all(|side| self.part(side).is_none()) => "",
+            Some(_) if Side::BOTH.into_iter().all(|side| self.part(side).is_none()) => {
+                String::new()
+            }
             Some(origin) => origin,
-            None if is_for_dead_letters => "",
-            None => topic,
+            None if is_for_dead_letters => String::new(),
+            None => topic.to_owned(),
         }
     }
 }
@@ -130,15 +127,14 @@ mod tests {
             );
             StoredRecord(json!({"key": null, "value": value, "headers": headers}))
         };
-        for name in ORIGINS {
+        for name in ["kafka_dlt-original-topic", "__connect.errors.topic"] {
             let letter = record(
                 "v".into(),
                 &[("trace", "1"), (name, "orders"), (name, "orders-retry")],
             );
-            assert_eq!(
-                (letter.destination("failed"), letter.own_headers().count()),
-                ("orders", 1)
-            );
+            assert_eq!(letter.destination("failed"), "orders");
+            let own = |topic| letter.own_and_failure_headers(topic).0.len();
+            assert_eq!([own("failed"), own("orders")], [1, 3]);
         }
         assert_eq!(
             record(Value::Null, &[("__dlq.errors.topic", "orders")]).destination("failed"),

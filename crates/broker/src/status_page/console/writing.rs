@@ -2,23 +2,26 @@
 
 use ottla_schema::wire::SchemaId;
 use ottla_schema::{Code, Schema, Subject};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::action::{About, Action, Guard};
-use super::command_line::{CommandLine, Input, joined};
+use super::command_line::{CommandLine, Input};
+use super::draft::{self, Draft, Part, STORED, message_field, schema_field};
 use super::fields::Kind::{self, Checkbox, Hidden, Line, Text};
 use super::fields::{Field, Values};
+use super::line_ends;
+use super::placement::{self, Outgoing, PARTITION, PARTITIONER};
 use super::session::Session;
 use super::stored_record::StoredRecord;
 use crate::client::schema_decoder::{Side, is_of_record};
 use crate::client::schema_registry::versions_path;
+use crate::config::schema_validation;
 use crate::status_page::indent::indent;
 use crate::status_page::layout::records_url;
 
 const LATEST: &str = "latest";
 const SCHEMA_HINT: &str = "latest, a subject or an id; then type JSON above";
-/// A larger key or value would not fit into a form on its way back.
-const MAX_EDITED: usize = 1 << 20;
+const MESSAGE_HINT: &str = "by default, the first of the schema";
 
 pub(super) const TO_TOPIC: Field = Field("to-topic", Kind::Topic, "To the topic", "");
 pub(super) const KEEPS_TIME: Field = Field(
@@ -27,12 +30,7 @@ pub(super) const KEEPS_TIME: Field = Field(
     "Keep the timestamp",
     "retention then counts from that time",
 );
-const PARTITION: Field = Field(
-    "to-partition",
-    Line,
-    "Partition",
-    "by default, the key decides",
-);
+const NOTICE: Field = Field("notice", Kind::Notice, "", "");
 const KEY: Field = Field("key", Line, "Key", "empty for null");
 const VALUE: Field = Field("value", Text(8), "Value", "");
 const NULL: Field = Field(
@@ -52,9 +50,17 @@ const KEY_SCHEMA: Field = Field("key-schema", Kind::Schema, "Schema of the key",
 const MESSAGE: Field = Field(
     "message",
     Kind::Schema,
-    "Protobuf message",
-    "by default, the first of the schema",
+    "Protobuf message of the value",
+    MESSAGE_HINT,
 );
+const KEY_MESSAGE: Field = Field(
+    "key-message",
+    Kind::Schema,
+    "Protobuf message of the key",
+    MESSAGE_HINT,
+);
+/// It need not be removed from the field for a null value.
+const EXAMPLE: Field = Field("example", Hidden, "", "");
 
 pub(super) const WRITE: Action = Action {
     title: "Write a record",
@@ -66,10 +72,13 @@ pub(super) const WRITE: Action = Action {
         NULL,
         HEADERS,
         PARTITION,
+        PARTITIONER,
+        NOTICE,
         VALUE_SCHEMA,
         KEY_SCHEMA,
         MESSAGE,
-        Field("example", Hidden, "", ""),
+        KEY_MESSAGE,
+        EXAMPLE,
     ],
     guard: Guard::None,
     prepare: |session, form| {
@@ -85,16 +94,24 @@ pub(super) const WRITE: Action = Action {
                 .or_else(|| of_newest().map(|it| (it.id, Some(it.schema))));
             if let Some((name, schema)) = found {
                 // The first message of a file is often only a part of the others.
-                let has_messages =
-                    side == Side::Value && schema.as_ref().is_some_and(Schema::has_messages);
+                let has_messages = schema.as_ref().is_some_and(Schema::has_messages);
                 let message = has_messages.then(|| of_newest()?.message).flatten();
                 let example = schema.map(|it| shown(side, it.example(message.as_deref())));
-                form.set(&schema_field(side), name);
+                form.set(schema_field(side), name);
                 form.set(side.name(), example.unwrap_or_default());
-                form.set("message", message.unwrap_or_default());
+                form.set(message_field(side), message.unwrap_or_default());
             }
         }
         form.set("example", form.exact("value").to_owned());
+        form.set(
+            "notice",
+            placement::notice(session, &topic).unwrap_or_default(),
+        );
+        Ok(())
+    },
+    resolve: |session, form| {
+        form.set(STORED, "");
+        place_draft(session, form, "topic");
         Ok(())
     },
     command: |form| produce(form, form.get("topic")),
@@ -106,25 +123,36 @@ pub(super) const SEND_AGAIN: Action = Action {
     title: "Send again",
     about: About::Record,
     explanation: "Key, value and headers are copied byte for byte, also if the transaction of the record was aborted.",
-    fields: &[TO_TOPIC, PARTITION, KEEPS_TIME],
+    fields: &[TO_TOPIC, PARTITION, PARTITIONER, KEEPS_TIME],
     guard: Guard::None,
     // If the record cannot be read, sending the form says why.
     prepare: |session, form| {
         let record = stored(session, form).ok();
-        form.set(
-            "to-topic",
-            record
-                .map(|it| it.destination(form.get("topic")).to_owned())
-                .unwrap_or_default(),
-        );
+        let destination = record.map(|it| it.destination(form.get("topic")));
+        form.set("to-topic", destination.unwrap_or_default());
+        Ok(())
+    },
+    resolve: |session, form| {
+        if !form.has("to-topic") {
+            return Ok(());
+        }
+        let record = stored(session, form)?;
+        let key = record.part(Side::Key);
+        let outgoing = Outgoing {
+            original: Some(&record),
+            has_key: key.is_some(),
+            key: key.as_deref(),
+            is_tombstone: record.part(Side::Value).is_none(),
+        };
+        let topic = form.get("to-topic").to_owned();
+        placement::decide(session, form, &topic, Some(&outgoing));
         Ok(())
     },
     command: |form| {
-        Ok(CommandLine::on("produce --json", form.get("to-topic"))
+        let line = CommandLine::on("produce --json", form.get("to-topic"))
             .flag("now", !form.has("keeps-time"))
-            .flag("repartition", !form.has("to-partition"))
-            .option("partition", form.get("to-partition"))
-            .reading(Input::Records(Box::new(source(form)?), None)))
+            .reading(Input::Records(Box::new(source(form)?), None));
+        Ok(placement::with_options(line, form))
     },
     done: "The record is written.",
     result: |form| records_url(form.get("to-topic")),
@@ -133,30 +161,42 @@ pub(super) const SEND_AGAIN: Action = Action {
 pub(super) const EDIT: Action = Action {
     title: "Edit and send",
     about: About::Record,
-    explanation: "This writes a changed copy. A key or a header that is no line of text is kept as it is. The headers that \
-                  describe the failure of a dead letter are left out.",
+    explanation: "This writes a changed copy. A key, a value or a header that you do not change keeps its bytes.",
     fields: &[
         TO_TOPIC,
+        NOTICE,
         KEY,
         VALUE,
         NULL,
         HEADERS,
+        Field(
+            "keeps-failure",
+            Checkbox,
+            "Keep the failure headers of a dead letter",
+            "by default, they stay behind",
+        ),
+        KEEPS_TIME,
         PARTITION,
+        PARTITIONER,
         VALUE_SCHEMA,
         KEY_SCHEMA,
         MESSAGE,
-        Field("kept", Hidden, "", ""),
+        KEY_MESSAGE,
+        Field("untouched-key", Hidden, "", ""),
+        Field("untouched-value", Hidden, "", ""),
     ],
     guard: Guard::None,
     prepare: fill_in_record,
+    resolve: |session, form| {
+        let record = stored(session, form)?;
+        form.set(STORED, record.0);
+        place_draft(session, form, "to-topic");
+        Ok(())
+    },
     command: |form| produce(form, form.get("to-topic")),
     done: "The record is written.",
     result: |form| records_url(form.get("to-topic")),
 };
-
-fn schema_field(side: Side) -> String {
-    format!("{}-schema", side.name())
-}
 
 /// JSON as its field shows it. That of the key has one line.
 fn shown(side: Side, json: String) -> String {
@@ -244,144 +284,114 @@ fn stored(session: &Session, form: &Values) -> Result<StoredRecord, String> {
     record.ok_or_else(|| "there is no record at this offset any more".to_owned())
 }
 
-/// Whether a field of one line shows a text, and sends it back unchanged.
-fn is_line(text: &str) -> bool {
-    !text.is_empty() && text == text.trim() && !text.contains(char::is_control)
-}
-
-/// Puts the stored record into the form. What no field can show is in `kept`, as members for `ottla produce --json`.
+/// Puts the stored record into the form, as far as its fields can show it.
 fn fill_in_record(session: &Session, form: &mut Values) -> Result<(), String> {
     let record = stored(session, form)?;
     let topic = form.get("topic").to_owned();
-    if record.0.to_string().len() > MAX_EDITED {
-        return Err(format!(
-            "a record with more than {} MiB cannot be edited here",
-            MAX_EDITED >> 20
-        ));
-    }
-    let destination = record.destination(&topic);
-    let mut kept = json!({});
-    form.set("to-topic", destination);
+    form.set("to-topic", record.destination(&topic));
+    let mut notices = Vec::new();
     for side in Side::BOTH {
-        let name = side.name();
-        let text = record.0[side.name()].as_str();
-        if let Some(decoded) = decoded(session, &record, side, record.origin().unwrap_or(&topic)) {
-            form.set(name, shown(side, decoded.json));
-            let is_foreign = lacks_schema(session, &side.subject(destination), &decoded.id);
-            let latest = is_foreign
-                .then(|| of_subject(session, side, destination))
-                .flatten();
-            form.set(
-                &schema_field(side),
-                latest.map_or(decoded.id, |(name, _)| name),
-            );
-            form.set(
-                "message",
-                decoded
-                    .message
-                    .filter(|_| side == Side::Value)
-                    .unwrap_or_default(),
-            );
-            continue;
-        }
-        let is_editable = |text: &&str| match side {
-            Side::Key => is_line(text),
-            Side::Value => !text.contains(|it: char| it.is_control() && !"\t\n\r".contains(it)),
-        };
-        match (text.filter(is_editable), record.part(side), side) {
-            (Some(text), ..) => form.set(name, text),
-            (None, None, _) => {}
-            (None, Some(_), Side::Key) => {
-                let field = if text.is_some() { "key" } else { "keyBase64" };
-                kept[field] = record.0[field].clone();
-                continue;
-            }
-            (None, Some(_), Side::Value) => {
-                return Err(
-                    "the value is no text, and no known schema can read it, so it cannot be edited"
-                        .to_owned(),
-                );
-            }
-        }
-        // A dead letter often is one because it lacks the schema of its topic.
-        if let Some((name, _)) = of_subject(session, side, destination) {
-            form.set(&schema_field(side), name);
-        }
+        notices.extend(fill_in_part(session, form, &record, side));
     }
-    form.set(
-        "null",
-        if record.part(Side::Value).is_none() {
-            "on"
-        } else {
-            ""
-        },
-    );
-    let mut lines = String::new();
-    let mut others = Vec::new();
-    for header in record.own_headers() {
-        match (header["key"].as_str(), header["value"].as_str()) {
-            (Some(key), Some(value)) if is_line(key) && is_line(value) && !key.contains('=') => {
-                lines += &format!("{key}={value}\n")
-            }
-            _ => others.push(header.clone()),
-        }
+    if record.part(Side::Value).is_none() {
+        form.set("null", "on");
     }
-    if !others.is_empty() {
-        kept["headers"] = others.into();
+    match draft::shown_headers(&record, &topic) {
+        Some(lines) => form.set("headers", lines),
+        None => notices.push(
+            "The headers are too large to show. They are kept, and those that you type are added."
+                .to_owned(),
+        ),
     }
-    form.set("headers", lines);
-    form.set("kept", kept);
+    form.set("notice", notices.join(" "));
     Ok(())
 }
 
-/// The command that writes what is typed into a form.
-fn produce(form: &Values, topic: &str) -> Result<CommandLine, String> {
-    if form.has("null") && form.has("value") && form.exact("value") != form.exact("example") {
-        return Err("type a value or choose null, but not both".to_owned());
+/// Fills in the key or the value. Returns a sentence for the user if its field stays empty although it is not null.
+fn fill_in_part(
+    session: &Session,
+    form: &mut Values,
+    record: &StoredRecord,
+    side: Side,
+) -> Option<String> {
+    let name = side.name();
+    let topic = form.get("topic").to_owned();
+    let destination = form.get("to-topic").to_owned();
+    let is_leaving = destination != topic;
+    let origin = record.origin().unwrap_or(topic);
+    let mut text = record.0[name].as_str().map(str::to_owned);
+    // A dead letter often is one because it lacks the schema of its topic.
+    let mut lacks_usual = true;
+    if let Some(decoded) = decoded(session, record, side, &origin) {
+        lacks_usual = is_leaving && lacks_schema(session, &side.subject(&destination), &decoded.id);
+        let indented = shown(side, decoded.json.clone());
+        text = Some(if draft::can_show(side, &indented) {
+            indented
+        } else {
+            decoded.json
+        });
+        form.set(schema_field(side), decoded.id);
+        form.set(message_field(side), decoded.message.unwrap_or_default());
     }
-    let kept = serde_json::from_str::<Value>(form.get("kept")).unwrap_or_default();
-    let member = |name: &str| kept.get(name).map(|value| format!(r#""{name}":{value}"#));
-    let has_key = !form.exact("key").is_empty();
-    let value = json_of(form, Side::Value, form.has("null"))?;
-    let key = match member("key")
-        .or_else(|| member("keyBase64"))
-        .filter(|_| !has_key)
-    {
-        Some(key) => key,
-        None => format!(r#""key":{}"#, json_of(form, Side::Key, !has_key)?),
-    };
-    let headers = member("headers")
-        .map(|it| format!(",{it}"))
-        .unwrap_or_default();
-    Ok(CommandLine::on("produce --json", topic)
-        .options("header", form.pairs("headers")?.iter().map(joined))
-        .option("partition", form.get("to-partition"))
-        .option("key-schema", form.get("key-schema"))
-        .option("value-schema", form.get("value-schema"))
-        .option(
-            "message",
-            if form.has("value-schema") {
-                form.get("message")
-            } else {
-                ""
-            },
-        )
-        .reading(Input::Text(format!(
-            r#"{{{key},"value":{value}{headers}}}"#
-        ))))
+    let text = text.filter(|it| draft::can_show(side, it));
+    form.set(
+        name,
+        line_ends::normalized(text.as_deref().unwrap_or_default()),
+    );
+    let usual = lacks_usual
+        .then(|| of_subject(session, side, &destination))
+        .flatten();
+    let checked =
+        schema_validation::of(session.image.configs.topic(&destination)).unwrap_or_default();
+    let needs_encoding =
+        usual.is_some() && is_leaving && checked[side as usize].is_some() && form.has(name);
+    if let Some((latest, _)) = usual {
+        form.set(schema_field(side), latest);
+    }
+    if needs_encoding {
+        return Some(format!(
+            "{destination} checks schemas, so the {name} is encoded with its latest one."
+        ));
+    }
+    draft::mark_untouched(form, side);
+    let size = record.part(side)?.len();
+    match text {
+        None => Some(format!(
+            "The {name} has {size} bytes that cannot be shown here. It is kept unless you type another."
+        )),
+        Some(_) if size == 0 && side == Side::Key => {
+            Some("The key is empty, and does not become null.".to_owned())
+        }
+        Some(_) => None,
+    }
 }
 
-/// The key or the value of a record for `ottla produce --json`: a string, or the typed JSON if it has a schema.
-fn json_of(form: &Values, side: Side, is_null: bool) -> Result<String, String> {
-    let text = form.exact(side.name());
-    if is_null {
-        return Ok("null".to_owned());
-    }
-    if !form.has(&schema_field(side)) {
-        return Ok(Value::from(text).to_string());
-    }
-    serde_json::from_str::<Value>(text)
-        .map_err(|error| format!("with a schema, the {} must be JSON: {error}", side.name()))?;
-    // The text is kept, because parsing rounds long numbers.
-    Ok(text.replace(['\n', '\t'], " "))
+/// Decides where the record of a form goes in the topic that the field `topic` names.
+fn place_draft(session: &Session, form: &mut Values, topic: &str) {
+    // The command says what is wrong with the form.
+    let Ok(draft) = Draft::of(form) else {
+        return;
+    };
+    let record = Outgoing {
+        original: draft
+            .stored
+            .as_ref()
+            .filter(|_| draft::is_untouched(form, Side::Key)),
+        has_key: !matches!(draft.key, Part::Null),
+        key: match &draft.key {
+            Part::Bytes(bytes) => Some(bytes),
+            Part::Null | Part::Json(_) => None,
+        },
+        is_tombstone: matches!(draft.value, Part::Null),
+    };
+    let topic = form.get(topic).to_owned();
+    placement::decide(session, form, &topic, Some(&record));
+}
+
+/// The command that writes the record of a form.
+fn produce(form: &Values, topic: &str) -> Result<CommandLine, String> {
+    Ok(placement::with_options(
+        Draft::of(form)?.command(form, topic),
+        form,
+    ))
 }
