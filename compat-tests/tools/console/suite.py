@@ -28,6 +28,7 @@ SETTINGS = {
     "listener.name.plaintext.plain.sasl.jaas.config": f'{LOGIN} user_admin="admin" user_alice="alice" user_reader="reader";',
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:admin;User:ANONYMOUS",
     "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 1, "ottla.http.path.prefix": PREFIX,
+    "log.cleaner.backoff.ms": 1000,
 }
 
 
@@ -67,11 +68,13 @@ class Scene:
     def rows(self, line: str) -> list[dict[str, Any]]:
         return [json.loads(row) for row in self.shell(f"ottla {line} --json").splitlines()]
 
+    def kcat(self, topic: str, *options: str) -> list[str]:
+        settings = ("security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=admin", "sasl.password=admin")
+        return [tools.program("kcat", "kcat"), "-b", self.ready["bootstrap_servers"], "-t", topic, *options, *(f"-X{it}" for it in settings)]
+
     def transaction(self, topic: str) -> list[str]:
         """A command that writes its input in one transaction."""
-        settings = ("security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=admin", "sasl.password=admin",
-                    f"transactional.id={topic}")
-        return [tools.program("kcat", "kcat"), "-P", "-b", self.ready["bootstrap_servers"], "-t", topic, *(f"-X{it}" for it in settings)]
+        return self.kcat(topic, "-P", f"-Xtransactional.id={topic}")
 
     def open(self, path: str, link: str = "", user: str = "alice") -> None:
         """Opens a page, and follows its link to a page of the console."""
@@ -205,6 +208,66 @@ def send_again(context: Context) -> None:
     site.send("no topic 'copise'", to_topic="copise")
     site.send(to_topic="copies")
     assert record.items() <= site.rows("consume copies")[-1].items()
+
+
+@SUITE.case
+def correct_and_delete_keys_that_kcat_has_written(context: Context) -> None:
+    """After compaction, a consumer sees only the new state. Java's partitioner would miss the old records."""
+    site = scene(context)
+    site.shell("ottla acl add --principal alice --operation all --topic people")
+    site.shell("ottla topic create people --partitions 6 --config cleanup.policy=compact --config min.cleanable.dirty.ratio=0")
+    state: dict[str, str | None] = {f"person-{number}": "old" for number in range(24)}
+    site.shell(shlex.join(site.kcat("people", "-P", "-K:")), "".join(f"{key}:old\n" for key in state))
+    places = {it["key"]: f"partition={it['partition']}&offset={it['offset']}" for it in site.rows("consume people")}
+    for number, key in enumerate(list(state)[:6]):
+        if number < 4:
+            site.open(f"/topics/people/records?{places[key]}", "edit")
+        else:
+            site.open("/topics/people", "write")
+            assert "partitioner of librdkafka" in site.browser.text()
+            site.type(key=key)
+        state[key] = None if number % 2 else "new"
+        if state[key]:
+            site.send(value="new")
+        else:
+            site.type()
+            site.tab_to("[name=null]")
+            site.press(" ", 32, " ")
+            site.send()
+    site.open("/topics/people", "write")
+    site.type(key="person-9", value="astray")
+    site.tab_to("[name=partitioner]")
+    site.press("J", 74, "J")
+    site.send("Warning: The recent records of people follow the partitioner of librdkafka")
+    assert site.field("partitioner") == "murmur2"
+
+    def is_compacted() -> bool:
+        site.shell(shlex.join(site.kcat("people", "-P", "-K:")), "".join(f"roll-{number}:\n" for number in range(30)))
+        read = map(json.loads, site.shell(shlex.join(site.kcat("people", "-C", "-e", "-q", "-J"))).splitlines())
+        people = [(it["key"], it["payload"]) for it in read if it["key"] in state]
+        return len(people) == len(state) and dict(people) == state
+
+    site.shell("ottla topic alter people --config segment.ms=1")
+    wait_until(is_compacted, "the new state alone", 120)
+
+
+@SUITE.case
+def an_edit_keeps_what_a_browser_would_change(context: Context) -> None:
+    """Line ends, bytes that are no text, an empty key, and the order of headers."""
+    site = scene(context)
+    site.shell("ottla acl add --principal alice --operation all --topic odd && ottla topic create odd --partitions 1")
+    headers = [{"key": "h", "valueBase64": "gA=="}, {"key": "h", "value": "1"}, {"key": " ", "value": "\r\0\x85"}, {"key": "", "value": None}]
+    text = {"key": "", "value": "\r\none\rtwo\nthree\r\n", "headers": headers}
+    binary = {"key": "\ufeff k ", "valueBase64": "5A0K", "headers": headers}
+    site.shell("ottla produce --json odd", json.dumps([text, binary]))
+    added = {"headers": [*headers, {"key": "new", "value": "1"}]}
+    for offset, record in enumerate((text, binary)):
+        site.open(f"/topics/odd/records?partition=0&offset={offset}", "edit")
+        site.send(headers=site.field("headers") + "new=1")
+        assert (record | added).items() <= site.rows("consume odd")[-1].items()
+    site.open("/topics/odd/records?partition=0&offset=0", "edit")
+    site.send(value=site.field("value").replace("two", "2"))
+    assert (text | {"value": "\r\none\r2\nthree\r\n"}).items() <= site.rows("consume odd")[-1].items()
 
 
 @SUITE.case
