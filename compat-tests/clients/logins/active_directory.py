@@ -5,6 +5,7 @@ import os
 import re
 import subprocess
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from documentation.page import blocks
@@ -188,8 +189,12 @@ def curl_logs_in_to_the_registry_and_the_console(context: Context) -> None:
     ottla(first, "topic", "create", "orders")
     ottla(first, "acl", "add", "--principal", "alice", "--operation", "read,write", "--topic", "orders")
     path = "/subjects/orders-value/versions"
+
+    def registers(number: int) -> bool:
+        return site.curl(alice, number, path, "--negotiate", *SCHEMA).body == '{"id":1}'
+
     for number in site.nodes:
-        assert_eventually(lambda at=number: site.curl(alice, at, path, "--negotiate", *SCHEMA).body == '{"id":1}', "a schema", pause_s=1)
+        assert_eventually(partial(registers, number), "a schema", pause_s=1)
         denied = site.curl(bob, number, path, "--negotiate", *SCHEMA)
         assert denied.status == 403 and "User:bob needs" in denied.body, denied
         assert "< www-authenticate: Negotiate o" in denied.trace, denied

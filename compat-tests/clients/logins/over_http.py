@@ -2,6 +2,7 @@
 
 import base64
 import http.client
+from functools import partial
 
 from harness.apart import Apart
 from harness.broker import Ottla, free_port
@@ -50,14 +51,18 @@ def statuses(node: Ottla, authorization: str) -> list[int]:
     return found
 
 
+def is_served(node: Ottla, authorization: str) -> bool:
+    return statuses(node, authorization) == SERVED
+
+
 def basic(user: str, password: str) -> str:
     return f"Basic {base64.b64encode(f'{user}:{password}'.encode()).decode()}"
 
 
 def large_token(provider: IdentityProvider, node: Ottla) -> str:
     """Nearly the largest that the listener accepts."""
-    token = provider.issue(provider.claims("alice") | {"padding": "x" * 47_500})
-    assert len(token) > 63_000 and verdict(with_token(address(node, LISTENER), token)) == "User:id-of-alice"
+    token = provider.issue(provider.claims("alice") | {"sub": "alice", "padding": "x" * 47_500})
+    assert len(token) > 63_000 and verdict(with_token(address(node, LISTENER), token)) == "User:alice"
     return token
 
 
@@ -65,15 +70,14 @@ def large_token(provider: IdentityProvider, node: Ottla) -> str:
 def with_introspection(context: Context) -> None:
     """Each of the provider's addresses can fail. A status of 400, 401 or 403 can be the client's fault."""
     provider = FailingProvider(context)
-    options = (f'{INTROSPECTION} oauth.check.issuer=false oauth.username.claim=email oauth.fallback.username.claim=sub '
+    options = (f'{INTROSPECTION} oauth.check.issuer=false oauth.username.claim=preferred_username '
                'oauth.userinfo.endpoint.uri="URL/userinfo" oauth.token.endpoint.uri="URL/token"')
     nodes = start(context, settings({LISTENER: options}, provider))
-    token = provider.issue(provider.claims("alice") | {"email": "id-of-alice", "padding": "x" * 47_500})
-    unnamed = f"Bearer {provider.issue(provider.claims('alice'))}"
+    token = large_token(provider, nodes[0])
+    unnamed = f"Bearer {provider.issue(provider.claims('alice') | {'preferred_username': None})}"
     for node in nodes:
-        assert verdict(with_token(address(node, LISTENER), token)) == "User:id-of-alice"
-        assert_eventually(lambda at=node: statuses(at, f"Bearer {token}") == SERVED, "a large token", pause_s=1)
-    assert statuses(nodes[0], basic("id-of-alice", f"$accessToken:{token}")) == SERVED
+        assert_eventually(partial(is_served, node, f"Bearer {token}"), "a large token", pause_s=1)
+    assert statuses(nodes[0], basic("alice", f"$accessToken:{token}")) == SERVED
     for failures, authorization, expected in (
             ({}, unnamed, SERVED), ({}, basic("app", SECRET), SERVED), ({}, "Bearer unknown", WRONG), ({}, basic("app", "wrong"), WRONG),
             ({"/introspect": 503}, unnamed, UNAVAILABLE), ({"/introspect": 429}, unnamed, UNAVAILABLE),
@@ -94,7 +98,7 @@ def check_signing_keys(context: Context, provider: FailingProvider, shared: dict
     assert_eventually(lambda: statuses(nodes[0], valid) == UNAVAILABLE, "the outage", pause_s=1)
     provider.failures = {}
     for node in nodes:
-        assert_eventually(lambda at=node: statuses(at, valid) == SERVED, "the end of the outage", 90, pause_s=1)
+        assert_eventually(partial(is_served, node, valid), "the end of the outage", 90, pause_s=1)
         assert statuses(node, f"Bearer {large_token(provider, node)}") == SERVED
     assert statuses(nodes[0], foreign) == WRONG
     provider.failures = {"/keys": 503}

@@ -50,12 +50,7 @@ impl UserLogin {
         peer: IpAddr,
     ) -> Result<HttpClient, Refusal> {
         let header = header.to_str().unwrap_or_default();
-        let mut checked = self.check(broker, header).await;
-        if matches!(checked, Err(HttpLoginError::UnknownKey)) {
-            // The keys are being fetched now, which shows whether this one is new or the provider is down.
-            tokio::time::sleep(WRONG_LOGIN_DELAY).await;
-            checked = self.check(broker, header).await;
-        }
+        let checked = self.check(broker, header).await;
         if let Err(error) = &checked {
             refuse(broker, self.service, peer, error).await;
         }

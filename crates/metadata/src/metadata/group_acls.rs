@@ -37,3 +37,37 @@ pub fn nodes_that_ignore_groups(cluster: &ClusterImage) -> Option<String> {
         _ => Some(format!("the nodes {listed}")),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::controller::FORMER_VOTER_FEATURE;
+    use crate::metadata::image::MetadataImage;
+    use crate::metadata::record::{ControllerFeature, RegisterControllerRecord};
+
+    #[test]
+    fn a_former_voter_ignores_nothing() {
+        let mut image = MetadataImage::default();
+        for (controller_id, feature, expected) in [
+            (1, FORMER_VOTER_FEATURE, Some("the controllers")),
+            (2, GROUPS_FEATURE, None),
+            (3, "other", Some("node 3")),
+            (3, FORMER_VOTER_FEATURE, None),
+        ] {
+            let feature = ControllerFeature {
+                name: feature.to_owned(),
+                ..Default::default()
+            };
+            let record = RegisterControllerRecord {
+                controller_id,
+                features: vec![feature],
+                ..Default::default()
+            };
+            image.replay(&record.into()).unwrap();
+            assert_eq!(
+                nodes_that_ignore_groups(&image.cluster).as_deref(),
+                expected
+            );
+        }
+    }
+}

@@ -261,6 +261,13 @@ impl ProviderConfig {
         };
         let wanted =
             seconds("oauth.connect.timeout.seconds")? + seconds("oauth.read.timeout.seconds")?;
+        let retries = options.number("oauth.http.retries", 0)?;
+        let retry_pause =
+            Duration::from_millis(options.number("oauth.http.retry.pause.millis", 0)?);
+        let attempts = u32::try_from(retries).unwrap_or(u32::MAX).saturating_add(1);
+        let wanted = Duration::from_secs(wanted)
+            .saturating_add(retry_pause)
+            .saturating_mul(attempts);
         // The login must fail with its true cause before its own time is over.
         let of_login =
             Duration::from_millis(config.ottla.ottla_handshake_timeout_ms.unsigned_abs());
@@ -268,9 +275,9 @@ impl ProviderConfig {
             login,
             truststore: options.truststore(),
             checks_host: options.checks_host(),
-            timeout: Duration::from_secs(wanted).min(of_login / 5 * 4),
-            retries: options.number("oauth.http.retries", 0)?,
-            retry_pause: Duration::from_millis(options.number("oauth.http.retry.pause.millis", 0)?),
+            timeout: wanted.min(of_login / 5 * 4),
+            retries,
+            retry_pause,
         })
     }
 }

@@ -1,6 +1,6 @@
 //! Leads one client through the handshake and the exchange of its mechanism.
 //!
-//! It waits only for what vouches for the client: the keytab, or the identity provider.
+//! It waits only for what vouches for the client: the keytab, the signing keys, or the identity provider.
 
 use std::time::Duration;
 
@@ -306,13 +306,15 @@ impl<'a> Authenticator<'a> {
             SaslServer::Scram(server) => server.evaluate(image, token, now)?,
             SaslServer::OAuthBearer(server) => {
                 let groups = self.verifiers.and_then(|it| it.groups.as_ref());
-                server.evaluate(
-                    self.listener.oauthbearer.as_ref(),
-                    self.keys,
-                    groups,
-                    token,
-                    now,
-                )?
+                let config = self.listener.oauthbearer.as_ref();
+                let evaluated = server.evaluate(config, self.keys, groups, token, now)?;
+                // Without verifiers, the caller cannot wait.
+                if self.verifiers.is_some() && Box::pin(server.deserves_second_try(self.keys)).await
+                {
+                    server.evaluate(config, self.keys, groups, token, now)?
+                } else {
+                    evaluated
+                }
             }
             SaslServer::Gssapi(server, acceptor) => {
                 if server.awaits_ticket() {

@@ -175,7 +175,10 @@ impl HttpLogin {
             Credentials::Basic { user, password } => {
                 self.local_user(&user, &password, effort, image, now)
             }
-            Credentials::Bearer(message) => self.by_kafkas_validator(&message, now).ok(),
+            Credentials::Bearer(message) => {
+                let mut server = OAuthBearerSaslServer::default();
+                self.evaluate(&mut server, &message, now).ok()?
+            }
             Credentials::Negotiate(_) => None,
         }
     }
@@ -194,7 +197,7 @@ impl HttpLogin {
 
     async fn bearer(&self, message: &str, now: Timestamp) -> Result<Principal, HttpLoginError> {
         let Some(validator) = &self.verifiers.strimzi_bearer else {
-            return self.by_kafkas_validator(message, now);
+            return self.by_kafkas_validator(message, now).await;
         };
         match validator.bearer(message.as_bytes(), now).await {
             Ok(client) => Ok(client.principal),
@@ -205,13 +208,34 @@ impl HttpLogin {
         }
     }
 
-    fn by_kafkas_validator(
+    async fn by_kafkas_validator(
         &self,
         message: &str,
         now: Timestamp,
     ) -> Result<Principal, HttpLoginError> {
-        let config = self.listener.oauthbearer.as_ref();
         let mut server = OAuthBearerSaslServer::default();
+        let mut principal = self.evaluate(&mut server, message, now)?;
+        if server.deserves_second_try(self.keys.as_deref()).await {
+            principal = self.evaluate(&mut server, message, now)?;
+        }
+        match (principal, server.into_refusal()) {
+            (Some(principal), _) => Ok(principal),
+            (None, Some(TokenError::UnknownKey)) => Err(unknown_key(self.keys.as_ref())),
+            (None, refusal) => {
+                let error = AuthenticationError::Token(refusal.unwrap_or(TokenError::Malformed));
+                Err(LoginError::Sasl(error).into())
+            }
+        }
+    }
+
+    /// `None` if `server` has refused the token.
+    fn evaluate(
+        &self,
+        server: &mut OAuthBearerSaslServer,
+        message: &str,
+        now: Timestamp,
+    ) -> Result<Option<Principal>, HttpLoginError> {
+        let config = self.listener.oauthbearer.as_ref();
         let evaluated = server.evaluate(
             Some(config.ok_or(HttpLoginError::Header)?),
             self.keys.as_deref(),
@@ -219,14 +243,7 @@ impl HttpLogin {
             message.as_bytes(),
             now,
         )?;
-        match (evaluated.client, server.into_refusal()) {
-            (Some(client), _) => Ok(client.principal),
-            (None, Some(TokenError::UnknownKey)) => Err(unknown_key(self.keys.as_ref())),
-            (None, refusal) => {
-                let error = AuthenticationError::Token(refusal.unwrap_or(TokenError::Malformed));
-                Err(LoginError::Sasl(error).into())
-            }
-        }
+        Ok(evaluated.client.map(|client| client.principal))
     }
 
     async fn basic(

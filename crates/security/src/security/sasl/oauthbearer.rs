@@ -22,6 +22,7 @@ pub use refreshing_jwks::{JwksError, RefreshingJwks};
 pub use signing_keys::SigningKeys;
 pub use token_error::TokenError;
 
+mod authorization;
 #[doc(hidden)]
 pub mod client_credentials;
 mod client_initial_response;
@@ -110,6 +111,17 @@ impl OAuthBearerSaslServer {
             token: Vec::new(),
             client: Some(client),
         })
+    }
+
+    /// Whether the token was refused for its unknown key, and `keys` may have got that since. If so, the refusal is
+    /// withdrawn, and the token is to be evaluated again.
+    pub(super) async fn deserves_second_try(&mut self, keys: Option<&RefreshingJwks>) -> bool {
+        let Some(keys) = keys.filter(|_| self.refused == Some(TokenError::UnknownKey)) else {
+            return false;
+        };
+        keys.wait_for_refresh().await;
+        self.refused = None;
+        true
     }
 
     /// Why the client's token was refused, if it did not wait for the end of the exchange.

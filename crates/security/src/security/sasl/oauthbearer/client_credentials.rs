@@ -6,15 +6,15 @@ use std::time::Duration;
 use hyper::http::uri::Scheme;
 use hyper::{StatusCode, Uri};
 use serde_json::Value;
-use url::form_urlencoded;
 
+use super::authorization::Authorization;
 use super::jwt::Jwt;
 use super::refreshing_jwks::client_config;
 use super::token::{NoToken, Token};
 use crate::clock::{Clock, SystemClock};
 use crate::computation::spawn;
 use crate::config::{Password, StoreConfig, SystemProperties};
-use crate::security::http_get::{self, Confidential, HttpError, Proxies};
+use crate::security::http_get::{self, HttpError, Proxies};
 
 /// The lifetime of a token that neither the provider nor the token itself states.
 const ASSUMED_LIFETIME: Duration = Duration::from_secs(300);
@@ -37,7 +37,7 @@ pub struct ClientCredentials {
     pub secret: Password,
     /// The fields of the request, such as the grant and the scope.
     pub form: Vec<(&'static str, String)>,
-    /// Whether id and secret are encoded as in a form. RFC 6749 asks for that, but Kafka does not do it by default.
+    /// Whether id and secret are form-encoded in the first attempt. RFC 6749 asks for that, but it is not Kafka's default.
     pub is_url_encoded: bool,
     /// Who is trusted to sign the provider's certificate.
     pub truststore: StoreConfig,
@@ -75,8 +75,10 @@ impl ClientCredentials {
             tls = Some(read.map_err(|error| NoToken::Refused(format!("{provider}: {error}")))?);
         }
         let proxies = Proxies::new(&self.system, &|name| std::env::var(name).ok());
-        let answer = http_get::send(&self.url, &self.request(), tls.as_ref(), &proxies).await;
-        let token = match answer {
+        let login = Authorization::basic(&self.id, self.secret.reveal(), self.is_url_encoded);
+        let form = http_get::form(&self.form);
+        let answer = login.send(&self.url, Some(&form), tls.as_ref(), &proxies);
+        let token = match answer.await {
             Ok((status, body)) => token_in(status, &body, SystemClock.now().0),
             Err(error @ (HttpError::Tls(_) | HttpError::Redirect(_))) => {
                 Err(NoToken::Refused(error.to_string()))
@@ -90,20 +92,6 @@ impl ClientCredentials {
                 NoToken::Refused(_) => NoToken::Refused(text),
             }
         })
-    }
-
-    fn request(&self) -> Confidential {
-        let encoded = |text: &str| {
-            if self.is_url_encoded {
-                return form_urlencoded::byte_serialize(text.as_bytes()).collect();
-            }
-            text.to_owned()
-        };
-        let login = http_get::basic(&encoded(&self.id), &encoded(self.secret.reveal()));
-        Confidential {
-            authorization: Some(login),
-            form: Some(http_get::form(&self.form)),
-        }
     }
 }
 

@@ -22,7 +22,7 @@ use super::strimzi;
 use crate::config::sasl::strimzi::{ProviderConfig, ProviderLogin, SignatureConfig};
 use crate::config::{JwksConfig, JwksUrl, StoreConfig};
 use crate::lock::lock;
-use crate::security::http_get::{self, Confidential, HttpError, Proxies};
+use crate::security::http_get::{self, HttpError, Proxies};
 use crate::security::tls::{StoreError, server_verifier, truststore};
 use crate::telemetry::problem::{Kind, Problem, Subject};
 
@@ -30,6 +30,8 @@ use crate::telemetry::problem::{Kind, Problem, Subject};
 const CHECK_FILE_EVERY: Duration = Duration::from_secs(5);
 /// Minimum time between two fetches for the sake of unknown keys, which anyone can invent.
 const MIN_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a login waits for the fetch that its unknown key has caused.
+const REFRESH_WAIT: Duration = Duration::from_secs(3);
 /// Limit for one fetch.
 const FETCH_LIMIT: Duration = Duration::from_secs(10);
 
@@ -86,6 +88,10 @@ pub struct RefreshingJwks {
     failure: Mutex<Option<String>>,
     /// Signalled by a token with an unknown key.
     wanted: Notify,
+    /// Such a token causes no fetch before this time.
+    quiet_until: Mutex<Instant>,
+    /// Signalled after each attempt to get the keys.
+    refreshed: Notify,
     /// Signalled after the first attempt to get the keys.
     asked: Notify,
 }
@@ -169,6 +175,8 @@ impl RefreshingJwks {
             fetched: Mutex::new(Instant::now()),
             failure: Mutex::default(),
             wanted: Notify::new(),
+            quiet_until: Mutex::new(Instant::now()),
+            refreshed: Notify::new(),
             asked: Notify::new(),
         })
     }
@@ -181,6 +189,15 @@ impl RefreshingJwks {
     /// Fetch the keys as soon as that is allowed.
     pub(super) fn refresh_soon(&self) {
         self.wanted.notify_one();
+    }
+
+    /// Wait for the fetch after [`Self::refresh_soon`], unless it is put off or the provider fails.
+    pub(super) async fn wait_for_refresh(&self) {
+        let refreshed = self.refreshed.notified();
+        let is_due = *lock(&self.quiet_until) <= Instant::now();
+        if is_due && !self.is_failing() {
+            let _unless_late = timeout(REFRESH_WAIT, refreshed).await;
+        }
     }
 
     pub(super) fn have_expired(&self) -> bool {
@@ -232,7 +249,7 @@ impl RefreshingJwks {
             JwksUrl::Http(_) => self.config.refresh,
         };
         let mut backoff = None;
-        let mut allowed = Instant::now();
+        let mut is_wanted = false;
         loop {
             let fetched = self.fetch().await;
             *lock(&self.failure) = fetched.as_ref().err().map(ToString::to_string);
@@ -263,18 +280,20 @@ impl RefreshingJwks {
                     *backoff.insert(next.min(self.config.retry_backoff_max))
                 }
             };
-            let next = Instant::now() + pause;
-            tokio::select! {
-                () = sleep_until(next) => {}
-                () = self.wanted(allowed), if backoff.is_none() => {
-                    allowed = Instant::now() + self.policy.min_interval;
-                }
+            if is_wanted {
+                *lock(&self.quiet_until) = Instant::now() + self.policy.min_interval;
             }
+            self.refreshed.notify_waiters();
+            is_wanted = tokio::select! {
+                () = sleep_until(Instant::now() + pause) => false,
+                () = self.wanted(), if backoff.is_none() => true,
+            };
         }
     }
 
-    async fn wanted(&self, allowed: Instant) {
+    async fn wanted(&self) {
         self.wanted.notified().await;
+        let allowed = *lock(&self.quiet_until);
         sleep_until(allowed).await;
     }
 
@@ -295,14 +314,11 @@ impl RefreshingJwks {
     async fn get(&self, url: &Uri) -> Result<Bytes, JwksError> {
         let tls = self.tls.as_ref();
         let proxies = &self.proxies;
-        let request = Confidential {
-            authorization: strimzi::authorization(self.policy.login.as_ref()).await?,
-            form: None,
-        };
-        if request.authorization.is_none() {
+        let Some(login) = &self.policy.login else {
             return Ok(http_get::get(url, tls, proxies).await?);
-        }
-        match http_get::send(url, &request, tls, proxies).await? {
+        };
+        let authorization = strimzi::authorization(login).await?;
+        match authorization.send(url, None, tls, proxies).await? {
             (StatusCode::OK, body) => Ok(body),
             (status, _) => Err(HttpError::Status(status).into()),
         }

@@ -28,6 +28,7 @@ mod claims;
 mod comparison;
 mod error;
 mod provider;
+mod retries;
 
 /// A password of PLAIN that begins like this is a token, and not a secret.
 const TOKEN_PREFIX: &str = "$accessToken:";
@@ -185,7 +186,12 @@ impl StrimziValidator {
                 keys,
                 ignores_key_use,
             } => {
-                let claims = signed_claims(keys, *ignores_key_use, token)?;
+                let mut claims = signed_claims(keys, *ignores_key_use, token);
+                if claims == Err(StrimziError::UnknownKey) {
+                    keys.wait_for_refresh().await;
+                    claims = signed_claims(keys, *ignores_key_use, token);
+                }
+                let claims = claims?;
                 Ok(Owner {
                     expires: self.rules.check(&claims, now)?,
                     user: self.rules.user(&claims).ok_or(StrimziError::NoUser)?,

@@ -9,21 +9,23 @@ use hyper::{StatusCode, Uri};
 use rustls::ClientConfig;
 use serde_json::Value;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::StrimziError;
+use super::retries::Retries;
 use crate::clock::{Clock, SystemClock};
 use crate::computation::spawn;
 use crate::config::Password;
 use crate::config::input::read_file;
 use crate::config::sasl::strimzi::{ProviderConfig, ProviderLogin, TokenEndpoint};
 use crate::lock::lock;
-use crate::security::http_get::{self, Confidential, HttpError, Proxies};
+use crate::security::http_get::{self, HttpError, Proxies};
+use crate::security::sasl::oauthbearer::authorization::Authorization;
 use crate::security::sasl::oauthbearer::client_credentials::token_in;
 use crate::security::sasl::oauthbearer::refreshing_jwks::{JwksError, client_config};
 use crate::telemetry::log::Repeats;
 
-/// The requests for one mechanism of a listener that can be open. Further logins wait within their time.
+/// The logins with one mechanism of a listener that can ask at the same time. Further ones wait within their time.
 const MAX_REQUESTS: usize = 32;
 
 static FAILURES: Repeats = Repeats::new(60_000);
@@ -31,6 +33,8 @@ static FAILURES: Repeats = Repeats::new(60_000);
 #[derive(Debug)]
 pub(super) struct Provider {
     config: ProviderConfig,
+    /// The broker's own id and secret. It is kept, because it learns which spelling the provider takes.
+    secret: Option<Authorization>,
     /// `None` if no certificate is trusted.
     tls: Option<Arc<ClientConfig>>,
     proxies: Proxies,
@@ -63,8 +67,15 @@ impl Provider {
             };
             read_file(path).map_err(unreadable)?;
         }
+        let secret = match &config.login {
+            Some(ProviderLogin::Secret { id, secret }) => {
+                Some(Authorization::basic(id, secret.reveal(), true))
+            }
+            _ => None,
+        };
         Ok(Self {
             config: config.clone(),
+            secret,
             tls,
             proxies: proxies.clone(),
             requests: Semaphore::new(MAX_REQUESTS),
@@ -100,12 +111,14 @@ impl Provider {
         form: String,
         deadline: Instant,
     ) -> Result<Value, StrimziError> {
-        let authorization = authorization(self.config.login.as_ref()).await;
-        let request = Confidential {
-            authorization: authorization.map_err(|error| failed(endpoint, error))?,
-            form: Some(form),
+        let other = match self.config.login.as_ref().filter(|_| self.secret.is_none()) {
+            Some(login) => authorization(login)
+                .await
+                .map_err(|error| failed(endpoint, error))?,
+            None => Authorization::default(),
         };
-        let answer = self.ask(endpoint, &request, deadline).await;
+        let login = self.secret.as_ref().unwrap_or(&other);
+        let answer = self.ask(endpoint, login, Some(&form), deadline).await;
         // Some providers answer a malformed token like this.
         if let Ok((StatusCode::BAD_REQUEST, _)) = answer {
             return Err(refused(
@@ -123,11 +136,8 @@ impl Provider {
         token: &str,
         deadline: Instant,
     ) -> Result<Value, StrimziError> {
-        let request = Confidential {
-            authorization: Some(bearer(token)),
-            form: None,
-        };
-        match self.ask(endpoint, &request, deadline).await? {
+        let login = Authorization::bearer(token);
+        match self.noted(self.ask(endpoint, &login, None, deadline).await)? {
             (status, _) if is_refusal(status) => Err(refused(endpoint, HttpError::Status(status))),
             answer => json(endpoint, answer),
         }
@@ -141,11 +151,9 @@ impl Provider {
         deadline: Instant,
     ) -> Result<Password, StrimziError> {
         let endpoint = ("oauth.token.endpoint.uri", &from.url);
-        let request = Confidential {
-            authorization: Some(http_get::basic(id, secret)),
-            form: Some(http_get::form(&from.form)),
-        };
-        let (status, body) = self.noted(self.ask(endpoint, &request, deadline).await)?;
+        let login = Authorization::basic(id, secret, true);
+        let form = http_get::form(&from.form);
+        let (status, body) = self.noted(self.ask(endpoint, &login, Some(&form), deadline).await)?;
         if status == StatusCode::UNAUTHORIZED {
             return Err(StrimziError::WrongSecret);
         }
@@ -159,19 +167,18 @@ impl Provider {
     async fn ask(
         &self,
         endpoint: Endpoint<'_>,
-        request: &Confidential,
+        login: &Authorization,
+        form: Option<&str>,
         deadline: Instant,
     ) -> Result<(StatusCode, Bytes), StrimziError> {
         let attempts = async {
             let _open = self.requests.acquire().await;
-            let send = || http_get::send(endpoint.1, request, self.tls.as_ref(), &self.proxies);
-            for _ in 0..self.config.retries {
-                match send().await {
-                    Ok(answer) if !answer.0.is_server_error() => return Ok(answer),
-                    _ => sleep(self.config.retry_pause).await,
-                }
-            }
-            send().await
+            let retries = Retries {
+                count: self.config.retries,
+                pause: self.config.retry_pause,
+            };
+            let send = || login.send(endpoint.1, form, self.tls.as_ref(), &self.proxies);
+            retries.run(deadline, send, is_final).await
         };
         let late = |_| {
             failed(
@@ -180,7 +187,7 @@ impl Provider {
             )
         };
         match timeout_at(deadline, attempts).await.map_err(late)? {
-            Ok((status, _)) if status.is_server_error() => {
+            Ok((status, _)) if status.is_server_error() || matches!(status.as_u16(), 408 | 429) => {
                 Err(failed(endpoint, HttpError::Status(status)))
             }
             answer => answer.map_err(|error| failed(endpoint, error)),
@@ -190,14 +197,15 @@ impl Provider {
 
 /// The header with which the broker logs in at the provider.
 pub(in crate::security::sasl::oauthbearer) async fn authorization(
-    login: Option<&ProviderLogin>,
-) -> Result<Option<Password>, JwksError> {
-    Ok(Some(match login {
-        None => return Ok(None),
-        Some(ProviderLogin::Secret { id, secret }) => http_get::basic(id, secret.reveal()),
-        Some(ProviderLogin::Token(token)) => bearer(token.reveal()),
-        Some(ProviderLogin::TokenFile(path)) => bearer(&token_in_file(path.clone()).await?),
-    }))
+    login: &ProviderLogin,
+) -> Result<Authorization, JwksError> {
+    Ok(match login {
+        ProviderLogin::Secret { id, secret } => Authorization::basic(id, secret.reveal(), true),
+        ProviderLogin::Token(token) => Authorization::bearer(token.reveal()),
+        ProviderLogin::TokenFile(path) => {
+            Authorization::bearer(&token_in_file(path.clone()).await?)
+        }
+    })
 }
 
 /// It is read for each request, because another program renews it.
@@ -213,8 +221,12 @@ async fn token_in_file(path: PathBuf) -> Result<String, JwksError> {
         .collect())
 }
 
-fn bearer(token: &str) -> Password {
-    Password::new(format!("Bearer {token}"))
+/// Whether the provider itself has answered, so that another attempt would get the same answer.
+fn is_final(answer: &Result<(StatusCode, Bytes), HttpError>) -> bool {
+    answer.as_ref().is_ok_and(|(status, body)| {
+        let is_object = || serde_json::from_slice(body).is_ok_and(|it: Value| it.is_object());
+        is_refusal(*status) || (*status == StatusCode::OK && is_object())
+    })
 }
 
 fn json(
