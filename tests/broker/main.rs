@@ -39,6 +39,7 @@ mod offsets;
 mod old_versions;
 mod one_node;
 mod other_clusters;
+mod page_cache;
 mod produce_and_fetch;
 mod produce_validation;
 mod quorum;

@@ -39,6 +39,8 @@ pub mod dynamic_group;
 pub mod dynamic_protection;
 pub mod environment;
 mod foreign_variables;
+#[doc(hidden)]
+pub mod free_memory;
 mod group;
 #[doc(hidden)]
 pub mod healing;

@@ -50,6 +50,7 @@ mod fetched;
 mod fetcher;
 mod follower;
 mod lease;
+mod look_ahead;
 mod max_bytes;
 mod partition_status;
 mod read;

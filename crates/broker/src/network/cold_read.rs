@@ -17,6 +17,8 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::computation::spawn;
+use crate::network::drop_behind::Stale;
+use crate::network::eviction::Eviction;
 use crate::platform;
 use crate::telemetry::Telemetry;
 use recent_hits::RecentHits;
@@ -28,16 +30,26 @@ const PROBE_STEP: u64 = 128 * 1024;
 
 /// Loads cold data from disk, with bounded concurrency.
 pub struct ColdReads {
-    permits: Semaphore,
-    null: Arc<StdFile>,
+    loader: Arc<Loader>,
+    eviction: Arc<Eviction>,
     recent_hits: RecentHits,
+}
+
+/// The part of [`ColdReads`] that background tasks share.
+pub(super) struct Loader {
+    permits: Semaphore,
+    /// Read-ahead gets half of the permits, so that it never keeps all threads from the reads that clients wait for.
+    read_ahead_permits: Semaphore,
+    /// The initial number of `read_ahead_permits`.
+    pub(super) read_ahead_threads: usize,
+    null: Arc<StdFile>,
     telemetry: Arc<Telemetry>,
 }
 
 impl std::fmt::Debug for ColdReads {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ColdReads")
-            .field("permits", &self.permits)
+            .field("permits", &self.loader.permits)
             .finish_non_exhaustive()
     }
 }
@@ -49,12 +61,36 @@ impl ColdReads {
     /// Fails when `/dev/null` cannot be opened.
     pub fn new(concurrency: usize, telemetry: Arc<Telemetry>) -> io::Result<Self> {
         let null = StdFile::options().write(true).open("/dev/null")?;
+        let read_ahead_threads = concurrency.div_ceil(2);
         Ok(Self {
-            permits: Semaphore::new(concurrency),
-            null: Arc::new(null),
+            loader: Arc::new(Loader {
+                permits: Semaphore::new(concurrency),
+                read_ahead_permits: Semaphore::new(read_ahead_threads),
+                read_ahead_threads,
+                null: Arc::new(null),
+                telemetry,
+            }),
+            eviction: Arc::default(),
             recent_hits: RecentHits::new(Instant::now()),
-            telemetry,
         })
+    }
+
+    pub(super) fn loader(&self) -> &Arc<Loader> {
+        &self.loader
+    }
+
+    /// Count record bytes that were sent, by whether the page cache had them.
+    pub(super) fn count_bytes(&self, hits: u64, misses: u64) {
+        self.loader.telemetry.network.bytes_fetched(hits, misses);
+    }
+
+    /// Have these pages evicted if that helps others. It happens in the background, because no response needs it.
+    pub(super) fn release(&self, ranges: Vec<Stale>) {
+        if ranges.is_empty() {
+            return;
+        }
+        let eviction = Arc::clone(&self.eviction);
+        spawn::blocking(move || ranges.iter().for_each(|stale| eviction.release(stale)));
     }
 
     /// Wait until the `len` bytes at `position`, which lie in `range`, are in the page cache. Returns true when they are
@@ -82,10 +118,10 @@ impl ColdReads {
             return Ok(false);
         }
         if is_known {
-            self.telemetry.network.cold_read();
+            self.loader.telemetry.network.cold_read();
         }
         // Boxed, because it is rare and large.
-        Box::pin(self.load(file, position, len)).await?;
+        Box::pin(self.loader.load(file, position, len)).await?;
         Ok(is_known)
     }
 
@@ -101,6 +137,27 @@ impl ColdReads {
             self.recent_hits.remember(file, position, now);
         }
         Ok(is_cached)
+    }
+}
+
+impl Loader {
+    /// Load a window that no client waits for yet, unless it is cached. `on_miss` is called before it is loaded.
+    pub(super) async fn read_ahead(
+        &self,
+        file: &Arc<dyn File>,
+        position: u64,
+        len: u64,
+        on_miss: impl FnOnce(),
+    ) -> io::Result<()> {
+        // The probe already starts a read, so it needs the permit too.
+        let permit = self.read_ahead_permits.acquire().await;
+        let _permit = permit.map_err(io::Error::other)?;
+        if is_resident(&**file, position, len)? || !file.tells_cached() {
+            return Ok(());
+        }
+        on_miss();
+        self.telemetry.network.cold_read();
+        self.load(file, position, len).await
     }
 
     async fn load(&self, file: &Arc<dyn File>, position: u64, len: u64) -> io::Result<()> {

@@ -31,10 +31,11 @@ use crate::faults;
 use crate::handlers::{self, Api};
 use crate::network::NetworkResources;
 use crate::network::connection_handle::{ConnectionHandle, LentSocket};
-use crate::network::drop_behind::{DropBehind, Stale};
+use crate::network::drop_behind::DropBehind;
 use crate::network::foreign_protocol::{ForeignProtocol, HTTP_RESPONSE};
 use crate::network::frame_reader::{Frame, FrameError, FrameReader};
 use crate::network::linger;
+use crate::network::read_ahead::ReadAhead;
 use crate::network::request_memory::SharedCharge;
 use crate::network::send::{Sender, Unreadable};
 use crate::network::socket_memory::SendBuffer;
@@ -95,6 +96,7 @@ pub struct Connection {
     /// When a response was sent, if the connection has waited for nothing since. It saves reading the clock.
     just_answered: Option<Instant>,
     behind: Mutex<DropBehind>,
+    read_ahead: ReadAhead,
     /// Client id of a request that was refused because its API or version is not supported.
     refused_client: Option<String>,
 }
@@ -178,6 +180,7 @@ impl Connection {
             muted_until: None,
             just_answered: None,
             behind: Mutex::default(),
+            read_ahead: ReadAhead::default(),
             refused_client: None,
         })
     }
@@ -502,6 +505,7 @@ impl Connection {
             self.max_idle,
         );
         sender.has_large_buffer = self.send_buffer.is_large();
+        sender.read_ahead = Some(&self.read_ahead);
         match reply {
             Reply::None | Reply::Deferred(_) => Ok(()),
             Reply::Bytes(bytes) => sender.send_bytes(&bytes).await,
@@ -616,10 +620,7 @@ impl Drop for Connection {
             .behind
             .get_mut()
             .unwrap_or_else(PoisonError::into_inner);
-        let stale: Vec<_> = behind.finish().collect();
-        if !stale.is_empty() {
-            tokio::task::spawn_blocking(move || stale.iter().for_each(Stale::drop_pages));
-        }
+        self.network.cold_reads.release(behind.finish().collect());
         self.metrics.connection_closed();
     }
 }

@@ -1,7 +1,7 @@
-//! Evicts the pages that a cold reader brought into the page cache, a little behind its position.
+//! Finds the pages that a cold reader brought into the page cache, a little behind its position.
 //!
 //! A consumer that reads a topic from its beginning reads every page once. Pages that were read from disk only for this
-//! consumer are dropped again, so that they do not evict pages that other clients still read. A run begins where a window
+//! consumer can be dropped again, and `eviction.rs` decides whether they are. A run begins where a window
 //! had to be read from disk, and continues as long as the next window follows directly: because of the kernel's
 //! read-ahead, the following windows are already cached, but only because of this reader. It ends where the pages beyond
 //! the read-ahead are cached, too: those were there before the reader came, and other clients may be reading them.
@@ -19,8 +19,8 @@ const MIN_RUN: u64 = 8 << 20;
 /// Bytes directly behind the reader that are kept: those sent last may still be in the socket's send queue, which
 /// references their pages and keeps them in the cache.
 const KEPT: u64 = 4 << 20;
-/// The kernel never reads further ahead of a reader than this.
-const READ_AHEAD: u64 = 16 << 20;
+/// Neither the kernel nor the broker reads further ahead of a reader than this.
+const READ_AHEAD: u64 = 32 << 20;
 
 /// The runs that one connection has read from disk.
 #[derive(Default)]
@@ -63,10 +63,7 @@ impl DropBehind {
         len: u64,
         missed: bool,
     ) -> Option<Stale> {
-        let known = self
-            .runs
-            .iter()
-            .position(|run| std::ptr::addr_eq(run.file.as_ptr(), Arc::as_ptr(file)));
+        let known = self.runs.iter().position(|run| run.is_of(file));
         let mut run = match known.map(|index| self.runs.remove(index)) {
             // A response can end within a window; the next one starts there.
             Some(run) if run.end == position => run,
@@ -87,11 +84,16 @@ impl DropBehind {
         run.end += len;
         let stale = run.take_stale();
         // The probe has the kernel load its page, so it is made only when there is something to drop.
-        if stale.is_some() && is_cached(&**file, run.end + READ_AHEAD) {
+        if stale.is_some() && !missed && is_cached(&**file, run.end + READ_AHEAD) {
             return None;
         }
         self.runs.push(run);
         stale
+    }
+
+    /// Whether a window at `position` continues a run, and so is probably cached only because of this reader.
+    pub(super) fn continues(&self, file: &Arc<dyn File>, position: u64) -> bool {
+        (self.runs.iter()).any(|run| run.end == position && run.is_of(file))
     }
 
     /// Called when the connection closes: returns the remaining pages of all runs.
@@ -111,6 +113,10 @@ fn is_cached(file: &dyn File, position: u64) -> bool {
 }
 
 impl Run {
+    fn is_of(&self, file: &Arc<dyn File>) -> bool {
+        std::ptr::addr_eq(self.file.as_ptr(), Arc::as_ptr(file))
+    }
+
     fn with(mut self, len: u64) -> Self {
         self.end += len;
         self

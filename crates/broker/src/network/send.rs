@@ -8,24 +8,25 @@
 use std::io;
 use std::ops::RangeInclusive;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
-use ottla_storage::fs::File;
 use ottla_storage::read::FileRange;
 use tokio::io::Interest;
 
-use crate::computation::spawn;
 use crate::network::cold_read::ColdReads;
 use crate::network::connection_handle::ConnectionHandle;
 use crate::network::drop_behind::DropBehind;
+use crate::network::read_ahead::ReadAhead;
 use crate::network::transport::Transport;
 use crate::platform;
 use crate::request::response::Part;
 
 mod encrypted;
+mod outgoing;
 mod unreadable;
 
+use outgoing::Outgoing;
 pub(super) use unreadable::Unreadable;
 
 /// Bytes per `sendfile` call: smaller calls wake the consumer more often, larger ones occupy the worker thread longer.
@@ -56,6 +57,8 @@ pub struct Sender<'a> {
     stall_limit: Duration,
     /// Whether several TLS records may wait in memory for a client that does not read.
     pub(super) has_large_buffer: bool,
+    /// Loads cold records before they are sent.
+    pub(super) read_ahead: Option<&'a ReadAhead>,
 }
 
 impl<'a> Sender<'a> {
@@ -74,6 +77,7 @@ impl<'a> Sender<'a> {
             connection,
             stall_limit,
             has_large_buffer: true,
+            read_ahead: None,
         }
     }
 
@@ -91,7 +95,7 @@ impl<'a> Sender<'a> {
     /// After any error the frame is incomplete, so the connection must be closed.
     pub async fn send_parts(&self, parts: Vec<Part>) -> io::Result<Sent> {
         if let Transport::Tls(stream) = self.stream {
-            return self.encrypt_parts(stream, parts).await;
+            return self.encrypt_parts(stream, &parts).await;
         }
         let mut sent = Sent::default();
         let len: u64 = parts.iter().map(Part::size).sum();
@@ -99,20 +103,20 @@ impl<'a> Sender<'a> {
         if is_held {
             platform::current().cork(self.stream.socket().as_fd(), true)?;
         }
-        let mut parts = parts.into_iter().peekable();
-        while let Some(part) = parts.next() {
-            let more = parts.peek().is_some();
+        let mut outgoing = Outgoing::new(self, &parts);
+        for (at, part) in parts.iter().enumerate() {
             match part {
-                Part::Bytes(bytes) => self.send(&bytes, more).await?,
+                Part::Bytes(bytes) => self.send(bytes, at + 1 < parts.len()).await?,
                 Part::File(range) => {
-                    let outcome = self.send_file(&range, &mut sent).await;
-                    outcome.map_err(|error| Unreadable::wrap(error, &range))?;
+                    let outcome = self.send_file(range, &mut outgoing, &mut sent).await;
+                    outcome.map_err(|error| Unreadable::wrap(error, range))?;
                 }
             }
         }
         if is_held {
             platform::current().cork(self.stream.socket().as_fd(), false)?;
         }
+        outgoing.finish();
         Ok(sent)
     }
 
@@ -127,7 +131,12 @@ impl<'a> Sender<'a> {
         Ok(())
     }
 
-    async fn send_file(&self, range: &FileRange, sent: &mut Sent) -> io::Result<()> {
+    async fn send_file(
+        &self,
+        range: &FileRange,
+        outgoing: &mut Outgoing<'_>,
+        sent: &mut Sent,
+    ) -> io::Result<()> {
         let Some(file) = range.file.fd() else {
             sent.by_copy += u64::from(range.len);
             return self.copy_file(range).await;
@@ -137,27 +146,18 @@ impl<'a> Sender<'a> {
         while at < end {
             let quantum = (end - at).min(QUANTUM);
             let (from, stop) = (at, at + quantum);
-            let missed = self.cold_reads.make_resident(range, at, quantum).await?;
+            outgoing.begin(range, from, quantum);
+            outgoing.load(range, from, quantum).await?;
             while at < stop {
                 at += self
                     .when_writable(|socket| platform::send_file(socket, file, at, stop - at))
                     .await? as u64;
             }
-            if !range.recently_written {
-                self.drop_behind(&range.file, from, quantum, missed);
-            }
+            outgoing.end(range, from, quantum);
             tokio::task::consume_budget().await;
         }
         sent.by_sendfile += u64::from(range.len);
         Ok(())
-    }
-
-    /// Drop stale pages in the background, because no response needs to wait for that.
-    fn drop_behind(&self, file: &Arc<dyn File>, position: u64, len: u64, missed: bool) {
-        let mut behind = self.behind.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(stale) = behind.sent(file, position, len, missed) {
-            spawn::blocking(move || stale.drop_pages());
-        }
     }
 
     /// The fallback for files without a descriptor, such as those of in-memory file systems in tests.

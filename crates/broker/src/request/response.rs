@@ -38,7 +38,8 @@ pub trait DeferredReply: fmt::Debug + Send + Sync {
 pub enum Part {
     /// Bytes in memory.
     Bytes(Bytes),
-    /// A range of a segment file.
+    /// A range of a segment file. Empty ones at the start of a response are hints for read-ahead: the client will
+    /// probably read there next.
     File(FileRange),
 }
 

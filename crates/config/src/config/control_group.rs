@@ -8,33 +8,52 @@ use std::path::{Path, PathBuf};
 /// Version 1 writes a number near 2^63 for "no limit".
 const UNLIMITED: u64 = 1 << 62;
 
+/// A limit on the memory of a group.
+pub(super) struct Limit {
+    pub(super) bytes: u64,
+    /// The file that has the bytes which the group uses, including its part of the page cache.
+    pub(super) usage_file: PathBuf,
+}
+
 /// The lowest limit in bytes, if there is one. `read` returns the text of a file.
 pub(super) fn memory_limit(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
-    let groups = read(Path::new("/proc/self/cgroup"))?;
-    let mounts = read(Path::new("/proc/self/mountinfo"))?;
+    memory_limits(read).iter().map(|limit| limit.bytes).min()
+}
+
+/// All limits that apply to this process.
+pub(super) fn memory_limits(read: &dyn Fn(&Path) -> Option<String>) -> Vec<Limit> {
+    let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
+    let mounts = read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
     let mut limits = Vec::new();
     for mount in mounts.lines().filter_map(Mount::parse) {
         let Some(own) = mount.dir_of_own_group(&groups) else {
             continue;
         };
+        // Above `memory.high` a process is not killed, but nearly stopped.
+        let (files, usage) = if mount.is_version_1 {
+            (&["memory.limit_in_bytes"][..], "memory.usage_in_bytes")
+        } else {
+            (&["memory.max", "memory.high"][..], "memory.current")
+        };
+        let limit = |dir: &Path, text: &str| {
+            let bytes = text.trim().parse().ok()?;
+            (1..UNLIMITED).contains(&bytes).then(|| Limit {
+                bytes,
+                usage_file: dir.join(usage),
+            })
+        };
         for dir in own.ancestors().filter(|dir| dir.starts_with(&mount.dir)) {
-            // Above `memory.high` a process is not killed, but nearly stopped.
-            let files = match mount.is_version_1 {
-                true => &["memory.limit_in_bytes"][..],
-                false => &["memory.max", "memory.high"],
-            };
-            limits.extend(files.iter().filter_map(|file| read(&dir.join(file))));
+            limits.extend((files.iter()).filter_map(|file| limit(dir, &read(&dir.join(file))?)));
         }
         if mount.is_version_1 {
             // This includes the groups that the mount does not show.
             let figures = read(&own.join("memory.stat")).unwrap_or_default();
             let mut lines = figures.lines();
-            let limit = lines.find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
-            limits.extend(limit.map(str::to_owned));
+            let text = lines.find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
+            limits.extend(text.and_then(|text| limit(&own, text)));
         }
     }
-    let limits = limits.iter().filter_map(|text| text.trim().parse().ok());
-    limits.filter(|limit| (1..UNLIMITED).contains(limit)).min()
+    limits
 }
 
 /// A mount of control groups that may limit memory.

@@ -358,6 +358,8 @@ catalogue! {
     Problems Gauge "ottla_problems" ["kind", "severity", "subject"] "Problems of this kind that the node sees, as the status page and ottla cluster status list them. The subject is a data directory, a listener or a limit, and otherwise empty";
     ConsumerGroupMissedOffsets Gauge "ottla_consumergroup_missed_offsets" ["consumergroup", "topic"] "Offsets that retention or DeleteRecords has deleted before the group committed them. The series is absent if there are none, and stays for a day after the group has moved on";
     GroupOffsetsOmitted Gauge "ottla_metrics_group_offsets_omitted" [] "Committed offsets that have no series of their own, because ottla.metrics.group.offsets.max is reached. They still count in the sums of their groups";
+    PageCacheHitBytes Counter "ottla_fetch_page_cache_hit_bytes_total" [] "Fetched record bytes that were in the page cache. Nothing is counted on macOS and overlayfs, which do not report that";
+    PageCacheMissBytes Counter "ottla_fetch_page_cache_miss_bytes_total" [] "Fetched record bytes that were read from disk for their client, including by read-ahead. This is an estimate";
     DamagedReplicas Gauge "ottla_replicas_damaged" [] "Replicas on this broker with records that are corrupt or missing, and not repaired yet";
     MendedSegments Counter "ottla_segments_mended_total" [] "Damaged segments that this broker has written anew";
     LogDirSlow Gauge "ottla_log_dir_slow" ["path"] "1 while a broker of a cluster is avoided because the disk of this directory is far slower than the others, or recently was";

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::lock::lock;
 use std::sync::{Arc, Mutex};
 
-use super::catalogue::Name;
+use super::catalogue::{Name, PrivateName};
 use super::client_software::ClientSoftware;
 use super::page::Page;
 use super::rate::Rates;
@@ -141,6 +141,8 @@ pub struct NetworkMetrics {
     sendfile_bytes: [AtomicU64; 2],
     copied_bytes: AtomicU64,
     cold_reads: AtomicU64,
+    hit_bytes: AtomicU64,
+    miss_bytes: AtomicU64,
 }
 
 impl NetworkMetrics {
@@ -174,6 +176,17 @@ impl NetworkMetrics {
         self.cold_reads.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// Counts fetched record bytes that were in the page cache, and those that were read from disk.
+    #[doc(hidden)]
+    pub fn bytes_fetched(&self, hits: u64, misses: u64) {
+        for (counter, bytes) in [(&self.hit_bytes, hits), (&self.miss_bytes, misses)] {
+            // All cores share the counters, and most responses change at most one.
+            if bytes > 0 {
+                counter.fetch_add(bytes, Ordering::Relaxed);
+            }
+        }
+    }
+
     pub(super) fn collect(&self, page: &mut Page) {
         // Cloned, so that new connections do not have to wait for the lock.
         let listeners = lock(&self.listeners).clone();
@@ -197,6 +210,12 @@ impl NetworkMetrics {
             &[],
             self.cold_reads.load(Ordering::Relaxed),
         );
+        for (name, bytes) in [
+            (PrivateName::PageCacheHitBytes, &self.hit_bytes),
+            (PrivateName::PageCacheMissBytes, &self.miss_bytes),
+        ] {
+            page.plain(name.metric(), bytes.load(Ordering::Relaxed));
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use ottla_protocol::ids::TopicId;
 use ottla_protocol::messages::FetchResponse;
 use ottla_protocol::messages::fetch_request::FetchTopic;
 use ottla_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+use ottla_storage::read::FileRange;
 
 use super::API;
 use super::fetch_context::SessionUpdate;
@@ -30,6 +31,8 @@ pub(super) struct Fetched {
     pub(super) session: SessionUpdate,
     /// Record bytes for throttled replicas.
     throttled_bytes: u64,
+    /// Empty ranges that tell the connection what to read ahead.
+    upcoming: Vec<FileRange>,
 }
 
 impl Fetched {
@@ -86,6 +89,7 @@ impl Fetched {
             topics: asked.topics,
             session,
             throttled_bytes,
+            upcoming: read.look_ahead.map(|it| it.upcoming).unwrap_or_default(),
         }
     }
 
@@ -170,6 +174,7 @@ impl Fetched {
         let frame = fetch_frame::encode(correlation_id, version, &self.response, &lens)?;
         let mut pieces = frame.pieces();
         let mut parts = Vec::with_capacity(2 * frame.piece_count());
+        parts.extend(self.upcoming.into_iter().map(Part::File));
         for records in self.records.into_iter().filter(|records| records.len > 0) {
             parts.extend(pieces.next().map(Part::Bytes));
             parts.extend(records.ranges.into_iter().map(Part::File));

@@ -1,14 +1,17 @@
 //! Reads the partitions of a fetch.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::poll_immediate;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 
 use super::Fetch;
 use super::fetcher::Fetcher;
+use super::look_ahead::{LookAhead, Lookup};
 use super::partition_status::PartitionStatus;
 use crate::computation::relay;
 use crate::error_code;
@@ -136,6 +139,22 @@ pub(super) struct Read {
     min_bytes: u64,
     /// How long to wait for the remote tier, if a partition is read from there.
     download_wait: Duration,
+    /// Set once a partition has waited for the disk.
+    pub(super) look_ahead: Option<LookAhead>,
+}
+
+impl Read {
+    /// How many bytes the next partition may add to a response of at most `max_bytes`.
+    fn room(&self, max_bytes: u32) -> u64 {
+        let room = u64::from(max_bytes).saturating_sub(self.bytes);
+        // Usually no batch fits into the last bytes, and finding that out would read the disk for each cold partition.
+        let is_full = self.look_ahead.as_ref().is_some_and(|ahead| {
+            ahead.has_stopped_before(self.partitions.len())
+                && room < u64::from(max_bytes / 8)
+                && self.bytes >= self.min_bytes
+        });
+        if is_full { 0 } else { room }
+    }
 }
 
 /// The result of reading the marked partitions of a session.
@@ -237,6 +256,7 @@ impl Fetch<'_> {
             is_urgent: false,
             next_due: None,
             download_wait: Duration::ZERO,
+            look_ahead: None,
             // Waiting for more than the partitions can return at once is pointless.
             min_bytes: (self.min_bytes)
                 .min(asked.max_bytes)
@@ -245,9 +265,15 @@ impl Fetch<'_> {
         let mut refused = 0;
         for topic in &asked.topics {
             for wanted in &topic.wanted.partitions {
-                let room = u64::from(self.max_bytes).saturating_sub(read.bytes);
-                let result =
-                    (self.read_partition(topic, wanted, room as u32, read.bytes == 0)).await;
+                let room = read.room(self.max_bytes);
+                let (result, has_waited) = {
+                    let mut reading =
+                        pin!(self.read_partition(topic, wanted, room as u32, read.bytes == 0));
+                    match poll_immediate(&mut reading).await {
+                        Some(result) => (result, false),
+                        None => (reading.await, true),
+                    }
+                };
                 let mut partition = result.unwrap_or_else(|error| refuse(wanted.partition, error));
                 partition.marked = asked.marked.get(read.partitions.len()).copied();
                 read.bytes += u64::from(partition.records.len);
@@ -260,12 +286,39 @@ impl Fetch<'_> {
                     read.download_wait = remote.map_or(Duration::ZERO, |remote| remote.fetch_wait);
                 }
                 read.next_due = (read.next_due.into_iter()).chain(partition.next_due).min();
+                let is_cold = has_waited && !partition.is_remote;
                 read.partitions.push(partition);
+                if is_cold && read.look_ahead.is_none() {
+                    read.look_ahead = Box::pin(self.look_ahead(asked, &read)).await;
+                }
             }
         }
         // Partitions that do not exist make a request only urgent if there are no others.
         read.is_urgent |= refused == asked.total;
         read
+    }
+
+    /// Look up the partitions that `read` does not have yet. `None` if it is not known that waiting means a cold read: on
+    /// some file systems, all lookups wait for another thread.
+    async fn look_ahead(&self, asked: &RequestedPartitions, read: &Read) -> Option<LookAhead> {
+        let mut found = read.partitions.iter().rev();
+        let last = found.find_map(|partition| partition.records.ranges.last())?;
+        if last.file.fd().is_none() || !last.file.tells_cached() {
+            return None;
+        }
+        let lookups = self.lookups(asked, read.partitions.len());
+        Some(LookAhead::run(last, lookups, read.room(self.max_bytes)).await)
+    }
+
+    fn lookups(&self, asked: &RequestedPartitions, skipped: usize) -> Vec<Lookup> {
+        let wanted = (asked.topics.iter()).flat_map(|topic| &topic.wanted.partitions);
+        let all = asked.partitions().zip(wanted).enumerate();
+        let lookups = all
+            .skip(skipped)
+            .filter_map(|(position, (partition, wanted))| {
+                Lookup::new(position, partition?, wanted, self.isolation, self.max_bytes)
+            });
+        lookups.collect()
     }
 
     /// Replace a consumer's records by an error where a fault refuses them.

@@ -7,6 +7,7 @@ use std::io::{self, IoSliceMut};
 use ottla_storage::fs::File;
 use ottla_storage::read::FileRange;
 
+use super::outgoing::Outgoing;
 use super::{QUANTUM, Sender, Sent, range_cut_short};
 use crate::network::transport::tls::TlsStream;
 use crate::network::transport::tls::record_writer::{CONTENT_BYTES, RECORD_BYTES};
@@ -27,21 +28,23 @@ impl Sender<'_> {
     pub(super) async fn encrypt_parts(
         &self,
         stream: &TlsStream,
-        parts: Vec<Part>,
+        parts: &[Part],
     ) -> io::Result<Sent> {
         let mut sent = Sent::default();
         let mut unsent = Unsent::new(stream, self.has_large_buffer);
+        let mut outgoing = Outgoing::new(self, parts);
         for part in parts {
             match part {
-                Part::Bytes(bytes) => self.encrypt(&mut unsent, &bytes).await?,
+                Part::Bytes(bytes) => self.encrypt(&mut unsent, bytes).await?,
                 Part::File(range) => {
-                    let outcome = self.encrypt_file(&mut unsent, &range).await;
-                    outcome.map_err(|error| super::Unreadable::wrap(error, &range))?;
+                    let outcome = self.encrypt_file(&mut unsent, range, &mut outgoing).await;
+                    outcome.map_err(|error| super::Unreadable::wrap(error, range))?;
                     sent.by_copy += u64::from(range.len);
                 }
             }
         }
         self.flush(unsent).await?;
+        outgoing.finish();
         Ok(sent)
     }
 
@@ -56,32 +59,37 @@ impl Sender<'_> {
         Ok(())
     }
 
-    async fn encrypt_file(&self, unsent: &mut Unsent<'_>, range: &FileRange) -> io::Result<()> {
+    async fn encrypt_file(
+        &self,
+        unsent: &mut Unsent<'_>,
+        range: &FileRange,
+        outgoing: &mut Outgoing<'_>,
+    ) -> io::Result<()> {
         let end = range.position + u64::from(range.len);
         let mut at = range.position;
         while at < end {
             let quantum = (end - at).min(QUANTUM);
             let (from, stop) = (at, at + quantum);
-            let mut missed = None;
+            outgoing.begin(range, from, quantum);
+            let mut is_loaded = false;
             while at < stop {
                 self.make_room(unsent).await?;
-                let read = match missed {
-                    None => unsent.read_cached(&*range.file, at, stop - at),
-                    Some(_) => unsent.read(&*range.file, at, stop - at),
+                let read = if is_loaded {
+                    unsent.read(&*range.file, at, stop - at)
+                } else {
+                    unsent.read_cached(&*range.file, at, stop - at)
                 };
                 at += match read {
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                        let left = stop - at;
-                        missed = Some(self.cold_reads.make_resident(range, at, left).await?);
+                        outgoing.load(range, at, stop - at).await?;
+                        is_loaded = true;
                         0
                     }
                     Ok(0) => return Err(range_cut_short()),
                     read => read? as u64,
                 };
             }
-            if !range.recently_written {
-                self.drop_behind(&range.file, from, quantum, missed == Some(true));
-            }
+            outgoing.end(range, from, quantum);
         }
         Ok(())
     }
