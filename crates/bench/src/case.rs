@@ -39,6 +39,11 @@ pub(crate) enum Path {
     Groups,
     /// A consumer at the end of the log while another one reads old records from disk.
     Cold,
+    /// Consumers, searches, retention and startup after a reboot, on the model of a cloud volume, with `--kafka` also on
+    /// Apache Kafka; only if it is named.
+    ColdData,
+    /// A producer on three nodes whose modelled volumes stall, with `--kafka` also on Apache Kafka; only if it is named.
+    Stalls,
     /// Startup time with existing data.
     Recovery,
     /// 10,000 connections, 10,000 groups and 100,000 partitions, against a tenth of each; only if it is named.

@@ -48,6 +48,11 @@ impl Client {
         self.socket
     }
 
+    /// Another handle to the socket, for a thread that sends requests.
+    pub(crate) fn share_socket(&self) -> Result<TcpStream> {
+        self.socket.try_clone().context("sharing a socket")
+    }
+
     /// Sends an ApiVersions request, as every client does first.
     pub(crate) fn api_versions(&mut self) -> Result<()> {
         let request = ApiVersionsRequest::default()

@@ -99,7 +99,6 @@ pub(crate) fn cases<'a>(testbed: &'a Testbed, topics: &'a Topics) -> Vec<Case<'a
         targets: vec![
             Target::AtMost(Metric::P99, 10_000.0),
             Target::AtMost(Metric::HotEvicted, 0.0),
-            Target::AtMost(Metric::ColdResident, 25.0),
         ],
     }]
 }

@@ -14,6 +14,7 @@ mod certificates;
 mod client;
 mod clock;
 mod cold;
+mod cold_data;
 mod consume;
 mod costs;
 mod counts;
@@ -49,6 +50,7 @@ mod server;
 mod sessions;
 mod stage;
 mod stall_report;
+mod stalls;
 mod startup;
 mod stats;
 mod stream;
@@ -59,6 +61,7 @@ mod tools;
 mod transactions;
 mod validation;
 mod versus;
+mod volume;
 mod warm_up;
 
 use std::cell::RefCell;
@@ -84,6 +87,10 @@ use stage::Stage;
 use stats::Shuffler;
 use testbed::{Settings, Testbed};
 use tools::ToolHost;
+use volume::Mounts;
+
+/// The groups that start their own brokers, before the stages.
+const WITHOUT_STAGE: [Path; 4] = [Path::Operators, Path::Costs, Path::ColdData, Path::Stalls];
 
 /// Benchmarks the Ottla broker, or any other, against raw system call loops or Apache Kafka
 #[derive(Parser)]
@@ -102,6 +109,9 @@ enum Command {
     /// The raw server, which a run starts itself
     #[command(hide = true)]
     RawServer,
+    /// The process behind the model of a volume, which a run starts itself
+    #[command(hide = true)]
+    VolumeDevice { size: usize },
 }
 
 #[derive(Args, Clone)]
@@ -138,6 +148,9 @@ struct RunArgs {
     /// Directory for the data, on the file system to be measured; by default the temporary directory
     #[arg(long)]
     dir: Option<PathBuf>,
+    /// Put the data on the model of a cloud volume, which `cold-data` and `stalls` always use; needs root
+    #[arg(long, conflicts_with_all = ["bootstrap", "readme"])]
+    volume: bool,
     /// Measure a broker that is already running at this address
     #[arg(long, requires = "pid")]
     bootstrap: Option<SocketAddr>,
@@ -222,6 +235,8 @@ impl RunArgs {
             Path::Journal => true,
             Path::Scale
             | Path::Costs
+            | Path::ColdData
+            | Path::Stalls
             | Path::BusyDisk
             | Path::Scrape
             | Path::Operators
@@ -238,6 +253,7 @@ pub fn main() -> ExitCode {
     let cli = Cli::parse();
     let done = match cli.command {
         Some(Command::RawServer) => raw::serve_until_stdin_ends().map(|()| 0),
+        Some(Command::VolumeDevice { size }) => volume::serve(size).map(|()| 0),
         Some(Command::Run(args)) => run(&args),
         None => run(&cli.run),
     };
@@ -264,6 +280,8 @@ fn run(args: &RunArgs) -> Result<usize> {
             "these loads need Apache Kafka's tools: --kafka JARS".into(),
         ));
     }
+    let needs_volumes = args.volume || args.wants(Path::ColdData) || args.wants(Path::Stalls);
+    let mounts = needs_volumes.then(Mounts::enter_namespace).transpose()?;
     let own_network = !args.host_network && args.bootstrap.is_none();
     if own_network {
         network::enter_namespace().map_err(|error| {
@@ -276,6 +294,10 @@ fn run(args: &RunArgs) -> Result<usize> {
         None => tempfile::tempdir(),
     };
     let scratch = scratch.context("creating a scratch directory")?;
+    let volume = mounts.as_ref().filter(|_| args.volume);
+    let volume = volume.map(|mounts| mounts.volume(&scratch.path().join("volume"), 6));
+    let volume = volume.transpose()?;
+    let data = volume.as_ref().map_or(scratch.path(), |it| &it.path);
     let settings = settings(args);
     println!("congestion control {}", network::congestion_control());
     println!(
@@ -287,7 +309,7 @@ fn run(args: &RunArgs) -> Result<usize> {
     for stage in Stage::ALL {
         let mut paths = Path::value_variants()
             .iter()
-            .filter(|path| ![Path::Operators, Path::Costs].contains(path));
+            .filter(|path| !WITHOUT_STAGE.contains(path));
         if paths.any(|path| args.wants(*path) && Stage::of(*path) == stage) {
             let pinning = args.pin.unwrap_or(stage.pinning());
             stages.push((stage, Placement::choose(pinning)?));
@@ -297,11 +319,12 @@ fn run(args: &RunArgs) -> Result<usize> {
     let tools = jars.map(|jars| ToolHost::new(jars, scratch.path()));
     let (mut outcomes, mut placements) = (Vec::new(), Vec::new());
     let caveats = Caveats::default();
-    if args.wants(Path::Operators) || args.wants(Path::Costs) {
+    let mut missed = 0;
+    if WITHOUT_STAGE.into_iter().any(|path| args.wants(path)) {
         let site = operators::Site {
             program: &find_broker(args.ottla.clone())?,
             jars,
-            scratch: scratch.path(),
+            scratch: data,
             placement: Placement::choose(args.pin.unwrap_or(Pinning::None))?,
         };
         placements.push(site.placement.to_string());
@@ -309,6 +332,15 @@ fn run(args: &RunArgs) -> Result<usize> {
         if args.wants(Path::Costs) {
             let (size, baseline) = (args.size.into(), args.baseline.as_deref());
             costs::run(&site, baseline, size, &settings, is_chosen, &caveats);
+        }
+        if let Some(mounts) = &mounts {
+            if args.wants(Path::ColdData) {
+                let (baseline, repeats) = (args.baseline.as_deref(), settings.repeats);
+                missed += cold_data::run(mounts, &site, baseline, repeats, is_chosen, &caveats);
+            }
+            if args.wants(Path::Stalls) {
+                stalls::run(mounts, &site, &settings, is_chosen, &caveats);
+            }
         }
         if args.wants(Path::Operators) {
             let options = &args.operators;
@@ -320,7 +352,7 @@ fn run(args: &RunArgs) -> Result<usize> {
     for (stage, placement) in stages {
         println!("\n{placement}");
         placements.push(placement.to_string());
-        let dir = tempfile::tempdir_in(scratch.path()).context("creating a directory")?;
+        let dir = tempfile::tempdir_in(data).context("creating a directory")?;
         let tools = tools.as_ref();
         match run_stage(args, stage, placement, dir.path(), tools, &caveats) {
             Ok(measured) => outcomes.extend(measured),
@@ -350,7 +382,7 @@ fn run(args: &RunArgs) -> Result<usize> {
             "NOT A RELEASE BUILD: the floor is slower than it should be, so its targets are too easy."
         );
     }
-    let missed = report::missed(&outcomes);
+    missed += report::missed(&outcomes);
     let stalls = stall_report::sentences(&outcomes);
     println!("{missed} targets missed.{}{stalls}", caveats.sentences());
     Ok(caveats.failures() + if args.strict { missed } else { 0 })

@@ -39,7 +39,7 @@ const SIZE_DIFFERENCE: usize = 100;
 const TARGET_SIZE: usize = 16 << 20;
 /// Error codes after which clients retry: COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR,
 /// CONCURRENT_TRANSACTIONS.
-const RETRIABLE: [i16; 4] = [14, 15, 16, 51];
+pub(crate) const RETRIABLE: [i16; 4] = [14, 15, 16, 51];
 
 /// Counter for unique names of topics and transactional ids.
 static NEXT: AtomicUsize = AtomicUsize::new(0);
