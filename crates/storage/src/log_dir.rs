@@ -14,7 +14,7 @@ use crate::fs::{
     Entry, EntryKind, Fs, LockError, LockGuard, create_durably, read_small, remove_if_exists,
     write_atomically,
 };
-use crate::log_dir::meta_properties::{FILE_NAME, MetaProperties, MetaPropertiesError};
+use crate::log_dir::meta_properties::{FILE_NAME, MetaProperties, MetaPropertiesError, Version};
 
 #[doc(hidden)]
 pub mod known_dirs;
@@ -83,6 +83,7 @@ pub struct LogDir {
     fs: Arc<dyn Fs>,
     path: PathBuf,
     meta: Option<MetaProperties>,
+    meta_version: Version,
     clean_shutdown: Option<i64>,
     locks: Vec<Box<dyn LockGuard>>,
 }
@@ -104,13 +105,14 @@ impl LogDir {
                 },
                 LockError::Io(error) => io(error),
             })?;
-        let meta = read_meta(&*fs, path)?;
+        let (meta, meta_version) = read_meta(&*fs, path)?.unzip();
         let marker = read_marker(&*fs, &path.join(CLEAN_SHUTDOWN_FILE)).map_err(io)?;
         Ok(Self {
             clean_shutdown: marker.map(|bytes| broker_epoch(&bytes)),
             fs,
             path: path.to_owned(),
             meta,
+            meta_version: meta_version.unwrap_or_default(),
             locks: vec![lock],
         })
     }
@@ -131,10 +133,16 @@ impl LogDir {
         self.meta.as_ref()
     }
 
+    /// Whether a broker with ZooKeeper has formatted the directory. It may have been migrated to KRaft since.
+    #[doc(hidden)]
+    pub fn began_with_zookeeper(&self) -> bool {
+        self.meta_version == Version::V0
+    }
+
     /// The `meta.properties` that is at the path now. It differs from [`Self::meta`] if another disk was mounted there.
     #[doc(hidden)]
     pub fn read_meta_again(&self) -> Result<Option<MetaProperties>, LogDirError> {
-        read_meta(&*self.fs, &self.path)
+        Ok(read_meta(&*self.fs, &self.path)?.map(|(meta, _)| meta))
     }
 
     /// If the disk is nearly full, free what failed preallocations have left behind the ends of segments. No log of the
@@ -144,10 +152,11 @@ impl LogDir {
         crate::log::unused_space::free_in_data_dir(&*self.fs, &self.path);
     }
 
-    /// Write `meta.properties`.
+    /// Write `meta.properties`. An existing file keeps its version, as it does with Apache Kafka.
     pub fn format(&mut self, meta: MetaProperties) -> io::Result<()> {
         let path = self.path.join(FILE_NAME);
-        write_atomically(&*self.fs, &path, meta.format().as_bytes())?;
+        let text = meta.format_as(self.meta_version);
+        write_atomically(&*self.fs, &path, text.as_bytes())?;
         self.meta = Some(meta);
         Ok(())
     }
@@ -251,13 +260,14 @@ impl LogDir {
     }
 }
 
-fn read_meta(fs: &dyn Fs, path: &Path) -> Result<Option<MetaProperties>, LogDirError> {
+fn read_meta(fs: &dyn Fs, path: &Path) -> Result<Option<(MetaProperties, Version)>, LogDirError> {
     let bytes = read_small(fs, &path.join(FILE_NAME), MAX_SMALL_FILE);
     let bytes = bytes.map_err(|error| LogDirError::Io {
         dir: path.to_owned(),
         error,
     })?;
-    let parse = |bytes: Vec<u8>| MetaProperties::parse(&String::from_utf8_lossy(&bytes));
+    let parse =
+        |bytes: Vec<u8>| MetaProperties::parse_with_version(&String::from_utf8_lossy(&bytes));
     bytes
         .map(parse)
         .transpose()
@@ -290,6 +300,21 @@ mod tests {
     use crate::fs::OsFs;
     use ottla_protocol::ids::BrokerId;
     use uuid::Uuid;
+
+    #[test]
+    fn a_directory_that_began_with_zookeeper_keeps_version_0() {
+        let dir = tempfile::tempdir().unwrap();
+        let text = "version=0\nbroker.id=1001\ncluster.id=c\n";
+        std::fs::write(dir.path().join(FILE_NAME), text).unwrap();
+        let open = || LogDir::open(Arc::new(OsFs), dir.path()).unwrap();
+        let mut meta = open().meta().unwrap().clone();
+        assert_eq!(meta.node_id, BrokerId(1001));
+        meta.directory_id = Some(Uuid::from_u128(500));
+        open().format(meta.clone()).unwrap();
+        let reopened = open();
+        assert_eq!(reopened.meta(), Some(&meta));
+        assert!(reopened.began_with_zookeeper());
+    }
 
     #[test]
     fn a_directory_is_locked_once_and_keeps_its_metadata() {

@@ -145,7 +145,7 @@ pub enum DataDirError {
 impl From<LogDirError> for DataDirError {
     fn from(error: LogDirError) -> Self {
         match error {
-            // In `version=0` the key is `broker.id` instead of `node.id`.
+            // It lacks an id that KRaft needs.
             LogDirError::Meta {
                 dir,
                 error:
@@ -244,6 +244,7 @@ impl DataDirs {
             check_is_no_backup(&**fs, &dirs)?;
             dirs.insert(0, LogDir::open(Arc::clone(fs), &metadata_dir)?);
         }
+        check_has_left_zookeeper(&**fs, &dirs, config)?;
         let known = common_identity(&dirs, config)?;
         let is_new = known.is_none();
         let is_none_left = dirs.len() == usize::from(is_metadata_separate);
@@ -397,6 +398,26 @@ pub fn format_data_dirs(
     now: Timestamp,
 ) -> Result<String, DataDirError> {
     DataDirs::open(&fs, config, new_cluster, None, now).map(|dirs| dirs.cluster_id)
+}
+
+/// Only a metadata log shows that a directory from ZooKeeper's time was migrated to KRaft. A broker can do without one,
+/// because its controllers have the metadata, and compare the cluster id.
+fn check_has_left_zookeeper(
+    fs: &dyn Fs,
+    dirs: &[LogDir],
+    config: &BrokerConfig,
+) -> Result<(), DataDirError> {
+    let Some(old) = dirs.iter().find(|dir| dir.began_with_zookeeper()) else {
+        return Ok(());
+    };
+    let dir = config.metadata_log_dir().join(METADATA_DIR);
+    match fs.stat(&dir) {
+        Ok(None) if !config.joins_cluster() => Err(DataDirError::ZooKeeper {
+            dir: old.path().to_owned(),
+        }),
+        Ok(_) => Ok(()),
+        Err(error) => Err(LogDirError::Io { dir, error }.into()),
+    }
 }
 
 /// A backup has a metadata log of its own. With that of the node, it would lose the topics that were deleted since.

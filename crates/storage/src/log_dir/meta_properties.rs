@@ -1,5 +1,4 @@
-//! `meta.properties` identifies the cluster and node that a data directory belongs to (`MetaProperties.java`, version
-//! 1).
+//! `meta.properties` identifies the cluster and node that a data directory belongs to (`MetaProperties.java`).
 //!
 //! ```text
 //! version=1
@@ -7,6 +6,9 @@
 //! node.id=1
 //! directory.id=Y_r6SGjUQEyzZVVtSHVKkg
 //! ```
+//!
+//! A broker with ZooKeeper writes version 0, with `broker.id` in place of `node.id`. The migration to KRaft leaves the
+//! file that way.
 
 use std::collections::BTreeMap;
 
@@ -28,6 +30,30 @@ pub struct MetaProperties {
     pub node_id: BrokerId,
     /// Directory id (KIP-858). Versions before 3.7 do not write it.
     pub directory_id: Option<Uuid>,
+}
+
+/// The format of the file (`MetaPropertiesVersion`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Version {
+    V0,
+    #[default]
+    V1,
+}
+
+impl Version {
+    fn number(self) -> &'static str {
+        match self {
+            Self::V0 => "0",
+            Self::V1 => "1",
+        }
+    }
+
+    fn node_id_key(self) -> &'static str {
+        match self {
+            Self::V0 => "broker.id",
+            Self::V1 => "node.id",
+        }
+    }
 }
 
 /// Why `meta.properties` is invalid.
@@ -52,19 +78,27 @@ pub enum MetaPropertiesError {
 impl MetaProperties {
     /// Format the file.
     pub fn format(&self) -> String {
+        self.format_as(Version::V1)
+    }
+
+    pub(super) fn format_as(&self, version: Version) -> String {
         let mut text = String::from("#\n");
         let mut put = |key, value: &str| text.push_str(&properties::format(key, value));
         put("cluster.id", &self.cluster_id);
         if let Some(id) = self.directory_id {
             put("directory.id", &uuid_text::format(id));
         }
-        put("node.id", &self.node_id.to_string());
-        put("version", "1");
+        put(version.node_id_key(), &self.node_id.to_string());
+        put("version", version.number());
         text
     }
 
     /// Parse the file. Unknown properties are ignored.
     pub fn parse(text: &str) -> Result<Self, MetaPropertiesError> {
+        Self::parse_with_version(text).map(|(meta, _)| meta)
+    }
+
+    pub(super) fn parse_with_version(text: &str) -> Result<(Self, Version), MetaPropertiesError> {
         let entry = |property: Property| (property.key, property.value);
         let properties = properties::parse(text.as_bytes())?.into_iter().map(entry);
         let properties = properties.collect::<BTreeMap<_, _>>();
@@ -73,19 +107,24 @@ impl MetaProperties {
             key,
             value: value.to_owned(),
         };
-        let version = get("version")?;
-        if version != "1" {
-            return Err(bad("version", version));
-        }
-        let node = get("node.id")?;
+        // Version 0 may lack either id. Kafka then accepts it only with ZooKeeper.
+        let has_both_ids = get("broker.id").and(get("cluster.id")).is_ok();
+        let version = match get("version")?.as_str() {
+            "0" if has_both_ids => Version::V0,
+            "1" => Version::V1,
+            other => return Err(bad("version", other)),
+        };
+        let node_key = version.node_id_key();
+        let node = get(node_key)?;
         let directory = properties.get("directory.id");
-        Ok(Self {
+        let meta = Self {
             cluster_id: get("cluster.id")?.clone(),
-            node_id: BrokerId(node.parse().map_err(|_| bad("node.id", node))?),
+            node_id: BrokerId(node.parse().map_err(|_| bad(node_key, node))?),
             directory_id: directory
                 .map(|text| uuid_text::parse(text).ok_or_else(|| bad("directory.id", text)))
                 .transpose()?,
-        })
+        };
+        Ok((meta, version))
     }
 }
 
@@ -124,7 +163,10 @@ mod tests {
         for broken in [
             "",
             "version=1\nnode.id=1\n",
-            "version=0\nbroker.id=1\ncluster.id=a\n",
+            "version=0\nbroker.id=1\n",
+            "version=0\nnode.id=1\ncluster.id=a\n",
+            "version=1\nbroker.id=1\ncluster.id=a\n",
+            "version=2\nnode.id=1\ncluster.id=a\n",
             "version=1\nnode.id=x\ncluster.id=a\n",
             "version=1\nnode.id=1\ncluster.id=a\ndirectory.id=short\n",
             "version=1\nnode.id=1\ncluster.id=\\u12\n",
