@@ -479,7 +479,15 @@ pub async fn find_cluster_id(
                 Err(error) => error,
             };
             // One log line covers all controllers that are down, but each refusal is logged.
+            let is_too_old = matches!(error, ClientError::Unsupported { .. })
+                || error.code() == Some(ResponseError::UnsupportedVersion);
             let reason = match error.code() {
+                _ if is_too_old => {
+                    "Apache Kafka's controllers tell it only from metadata.version 3.7 on, so a broker with empty data \
+                     directories cannot join by itself. Set ottla.cluster.id (or CLUSTER_ID) to what `kafka-cluster \
+                     cluster-id` prints, and start this broker again"
+                        .to_owned()
+                }
                 // Unlike what a broker does later, it needs Alter on the cluster.
                 Some(ResponseError::ClusterAuthorizationFailed) => {
                     "this broker's principal may not ask for the cluster id: add it to super.users of the controllers, or set \
@@ -491,8 +499,8 @@ pub async fn find_cluster_id(
             let known = lock(&fault).clone();
             if known.is_none() || !error.is_retriable() && known.as_ref() != Some(&reason) {
                 let advice = match error.code() {
-                    None => super::leader::advice_for(&client.bootstrap),
-                    Some(_) => "",
+                    None if !is_too_old => super::leader::advice_for(&client.bootstrap),
+                    _ => "",
                 };
                 ottla_runtime::warn!(
                     "cannot ask the controllers for their cluster id, retrying: {reason}{advice}"
