@@ -25,6 +25,8 @@ pub mod incarnation;
 #[doc(hidden)]
 pub mod internal_topic;
 #[doc(hidden)]
+pub mod kafka_release;
+#[doc(hidden)]
 pub mod lease;
 pub mod loader;
 #[doc(hidden)]

@@ -173,6 +173,17 @@ impl Controller<'_> {
         self.image.configs.layers(self.config, topic)
     }
 
+    /// Refuse a record that would keep the cluster from rolling back to the release of Kafka of its `metadata.version`.
+    fn check_metadata_version(&self, record: &MetadataRecord) -> Result<(), ApiError> {
+        match record.unknown_at(self.image.features.metadata_version()) {
+            Some((what, since)) => Err(ApiError::new(
+                ResponseError::UnsupportedVersion,
+                format!("{what} require metadata version {since} or higher."),
+            )),
+            None => Ok(()),
+        }
+    }
+
     /// The image with `records` applied, for a decision in steps.
     fn image_after(&self, records: &[MetadataRecord]) -> MetadataImage {
         let mut image = self.image.clone();

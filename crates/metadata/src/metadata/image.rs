@@ -186,7 +186,8 @@ impl MetadataImage {
             R::RemoveUserScramCredential(record) => self.scram.remove(record),
             R::DelegationToken(record) => self.delegation_tokens.add(record),
             R::RemoveDelegationToken(record) => self.delegation_tokens.remove(record),
-            R::NoOp(_) | R::ZkMigrationState(_) => {}
+            R::ZkMigrationState(record) => self.features.replay_zk_migration(record),
+            R::NoOp(_) => {}
             R::BeginTransaction(_) | R::EndTransaction(_) | R::AbortTransaction(_) => {
                 return Err(ReplayError::UnexpectedTransactionRecord(record.name()));
             }

@@ -43,6 +43,7 @@ impl Controller<'_> {
             .map(|creation| {
                 check(creation)?;
                 self.check_host(&creation.host)?;
+                self.check_metadata_version(&record(creation).into())?;
                 let acl = StandardAcl::new(record(creation));
                 if !self.image.acls.contains(&acl) {
                     created.insert(acl);

@@ -304,7 +304,9 @@ impl Controller<'_> {
                 value,
             })
         });
-        Ok(records.collect())
+        records
+            .map(|record| self.check_metadata_version(&record).map(|()| record))
+            .collect()
     }
 
     fn incremental_changes(

@@ -1,16 +1,25 @@
-//! The finalized features (KIP-584).
+//! The finalized features (KIP-584), and the state of the migration from ZooKeeper (KIP-866).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::metadata::record::{
     FeatureLevelRecord, METADATA_VERSION_FEATURE, MetadataRecord, MetadataVersion,
+    ZkMigrationStateRecord,
 };
+
+/// `ZkMigrationState.NONE`.
+const NEVER_MIGRATED: i8 = 0;
+/// `ZkMigrationState.POST_MIGRATION`.
+const MIGRATED: i8 = 3;
 
 /// The level at which each feature is finalized.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FeaturesImage {
     levels: Arc<BTreeMap<String, i16>>,
+    /// Snapshots must keep it. Otherwise a controller of Apache Kafka 3 that still has
+    /// `zookeeper.metadata.migration.enable=true` does not start after a rollback.
+    zk_migration_state: i8,
 }
 
 impl FeaturesImage {
@@ -31,6 +40,15 @@ impl FeaturesImage {
         self.levels
             .iter()
             .map(|(name, level)| (name.as_str(), *level))
+    }
+
+    /// Whether a migration from ZooKeeper has begun, and was not finalized.
+    pub(crate) fn is_migrating_from_zookeeper(&self) -> bool {
+        ![NEVER_MIGRATED, MIGRATED].contains(&self.zk_migration_state)
+    }
+
+    pub(super) fn replay_zk_migration(&mut self, record: &ZkMigrationStateRecord) {
+        self.zk_migration_state = record.zk_migration_state;
     }
 
     pub(super) fn replay(&mut self, record: &FeatureLevelRecord) {
@@ -57,5 +75,9 @@ impl FeaturesImage {
                 .filter(|feature| !is_version(feature))
                 .map(record),
         );
+        let zk_migration_state = self.zk_migration_state;
+        if zk_migration_state != NEVER_MIGRATED {
+            records.push(ZkMigrationStateRecord { zk_migration_state }.into());
+        }
     }
 }

@@ -57,9 +57,9 @@ messages! {
     /// Has no effect, except for advancing the offset.
     NoOpRecord {}
 
-    /// State of a migration from ZooKeeper. Ignored when read; controllers still write it at activation.
+    /// State of the migration from ZooKeeper.
     ZkMigrationStateRecord {
-        /// `ZkMigrationState`: 0 none, 1 pre-migration, 2 migration, 3 post-migration.
+        /// `ZkMigrationState`: 0 none, 1 migration, 2 pre-migration, 3 post-migration.
         zk_migration_state: i8 [0+],
     }
 

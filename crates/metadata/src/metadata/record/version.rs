@@ -38,12 +38,18 @@ impl MetadataVersion {
     pub const IBP_3_7_IV0: Self = Self(15);
     /// Log directories of replicas.
     pub const IBP_3_7_IV2: Self = Self(17);
+    /// The level that Kafka 3.8 finalizes.
+    pub(crate) const IBP_3_8_IV0: Self = Self(20);
     /// The level that Kafka 3.9 finalizes, from which on the log can name the voters.
     pub const IBP_3_9_IV0: Self = Self(21);
+    /// The first level of Kafka 4.0.
+    pub(crate) const IBP_4_0_IV0: Self = Self(22);
     /// Eligible leader replicas.
     pub const IBP_4_0_IV1: Self = Self(23);
     /// The level that Kafka 4.0 finalizes.
     pub const IBP_4_0_IV3: Self = Self(25);
+    /// The first level of Kafka 4.1.
+    pub(crate) const IBP_4_1_IV0: Self = Self(26);
     /// The level that Kafka 4.1 finalizes.
     pub const IBP_4_1_IV1: Self = Self(27);
     /// The level that Kafka 4.2 finalizes.
@@ -90,7 +96,37 @@ impl fmt::Display for MetadataVersion {
     }
 }
 
+/// `AclOperation.TWO_PHASE_COMMIT`.
+const TWO_PHASE_COMMIT: i8 = 15;
+/// `ConfigResource.Type.CLIENT_METRICS`.
+const CLIENT_METRICS: i8 = 16;
+/// `ConfigResource.Type.GROUP`.
+const GROUP: i8 = 32;
+
 impl MetadataRecord {
+    /// If the release of Kafka that has `level` does not know an enum value in this record: what the record stores, and
+    /// the first level of a release that does.
+    ///
+    /// Kafka has added these values without a new record version, and older releases read them as `UNKNOWN`. One such ACL
+    /// makes DescribeAcls fail, and such configs lose their resource type in the next snapshot.
+    pub(crate) fn unknown_at(
+        &self,
+        level: MetadataVersion,
+    ) -> Option<(&'static str, MetadataVersion)> {
+        let (what, since) = match self {
+            Self::AccessControlEntry(acl) if acl.operation == TWO_PHASE_COMMIT => {
+                ("ACLs for TWO_PHASE_COMMIT", MetadataVersion::IBP_4_1_IV0)
+            }
+            Self::Config(config) if config.value.is_some() => match config.resource_type {
+                CLIENT_METRICS => ("Client metrics subscriptions", MetadataVersion::IBP_3_7_IV0),
+                GROUP => ("Group configs", MetadataVersion::IBP_4_0_IV0),
+                _ => return None,
+            },
+            _ => return None,
+        };
+        (level < since).then_some((what, since))
+    }
+
     /// The version in which to write this record if `level` is finalized.
     ///
     /// If that version lacks a field that is set, encoding fails instead of dropping the field.

@@ -14,6 +14,7 @@ use super::entry::{Entry, LogEnd};
 use super::replica::parse_name;
 use crate::metadata::raft_batch::{Content, encode_control};
 use crate::metadata::record::control::{ControlRecord, Voter};
+use crate::metadata::snapshot::SnapshotId;
 
 /// The batches after the snapshot of Raft, and the voters.
 pub struct RaftTail {
@@ -21,6 +22,7 @@ pub struct RaftTail {
     pub was_active: bool,
     pub voters: Vec<Voter>,
     batches: Vec<ValidBatch>,
+    end: LogEnd,
 }
 
 impl RaftTail {
@@ -54,7 +56,13 @@ impl RaftTail {
             was_active: leader.is_some() || !batches.is_empty(),
             voters: voters.collect::<io::Result<_>>()?,
             batches,
+            end,
         })
+    }
+
+    /// Whether a metadata log that ends at `end` has records that did not come from these Raft files.
+    pub fn is_behind(&self, end: SnapshotId) -> bool {
+        end.end_offset > self.end.offset || end.epoch > self.end.epoch
     }
 
     /// The batches from `offset` on.

@@ -189,3 +189,19 @@ fn networks_need_the_metadata_version_that_adds_them() {
         assert_eq!(create(&mut cluster, at(host)), [(42, message.to_owned())]);
     }
 }
+
+#[test]
+fn an_operation_that_the_release_of_the_cluster_cannot_list_is_refused() {
+    let mut cluster = Cluster::new();
+    cluster.feature("metadata.version", MetadataVersion::IBP_4_0_IV3.0);
+    let both = || vec![read("a").with_operation(14), read("a").with_operation(15)];
+    let message = "ACLs for TWO_PHASE_COMMIT require metadata version 4.1-IV0 or higher.";
+    assert_eq!(
+        create(&mut cluster, both()),
+        [(0, String::new()), (35, message.to_owned())]
+    );
+    assert_eq!(cluster.image.acls.len(), 1);
+    cluster.feature("metadata.version", MetadataVersion::IBP_4_1_IV0.0);
+    create(&mut cluster, both());
+    assert_eq!(cluster.image.acls.len(), 2);
+}

@@ -427,3 +427,26 @@ fn group_configs_are_validated_and_do_not_require_the_group_to_exist() {
     );
     assert!(cluster.image.configs.group("h").is_empty());
 }
+
+#[test]
+fn a_resource_type_that_the_release_of_the_cluster_lacks_can_only_be_deleted() {
+    for (resource_type, key, since) in [
+        (16, "interval.ms", MetadataVersion::IBP_3_7_IV0),
+        (
+            32,
+            "consumer.session.timeout.ms",
+            MetadataVersion::IBP_4_0_IV0,
+        ),
+    ] {
+        let mut cluster = Cluster::new();
+        let mut change = |level, operation, value| {
+            cluster.feature("metadata.version", level);
+            let changes = resource(resource_type, "a", &[(key, operation, value)]);
+            let code = alter(&mut cluster, vec![changes])[0].1;
+            (code, cluster.image.configs.resources().count())
+        };
+        assert_eq!(change(since.0 - 1, SET, Some("50000")), (35, 0));
+        assert_eq!(change(since.0, SET, Some("50000")), (0, 1));
+        assert_eq!(change(since.0 - 1, DELETE, None), (0, 0));
+    }
+}
