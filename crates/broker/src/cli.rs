@@ -14,6 +14,7 @@ use crate::config::BrokerConfig;
 use crate::metadata::record::UserScramCredentialRecord;
 use crate::server::add_user_to_stopped;
 
+mod dry_run;
 mod ephemeral;
 mod format;
 mod hand_over;
@@ -24,7 +25,7 @@ mod serve;
 /// Parses the command line and runs the command.
 pub fn run() -> ExitCode {
     crate::version::set_revision(option_env!("OTTLA_REVISION"));
-    ottla_cli::cli::run(run_on_node).into()
+    ottla_cli::cli::run_with(run_on_node, |config| Some(dry_run::run(config))).into()
 }
 
 fn run_on_node(command: NodeCommand) -> Exit {

@@ -36,6 +36,7 @@ mod catch_up;
 mod data_dirs;
 mod directory_states;
 mod disk_watch;
+mod dry_run;
 mod election_metrics;
 mod embedded_controller;
 mod exposure;
@@ -60,6 +61,7 @@ mod voter;
 mod warnings;
 
 pub use data_dirs::{DataDirError, NewCluster, format_data_dirs};
+pub(crate) use dry_run::dry_run;
 pub(crate) use hand_over::take_over::voter_list;
 pub use hand_over::{
     CONTROLLER_PROPERTIES, HandOverError, HandedOver, NewController, export_metadata,
@@ -145,8 +147,7 @@ impl RunningBroker {
     ) -> Result<Self, StartError> {
         crate::version::set_revision(option_env!("OTTLA_REVISION"));
         telemetry.set_state(BrokerState::Starting);
-        formation::check_bootstrap_server(&config).await?;
-        acl_authorizer::check(&*fs, &config)?;
+        check_settings(&*fs, &config).await?;
         let (mut listeners, controller_listeners) = bind_listeners(&config).await?;
         let bound = [
             bound_addresses(&listeners)?,
@@ -166,8 +167,6 @@ impl RunningBroker {
             usage: &usage,
             shutdown: &shutdown,
         };
-        ClientConfig::check_broker_mechanism(&config)
-            .map_err(|error| JoinError::Config(error.to_string()))?;
         if !config.controls_cluster() {
             return Self::start_broker(&opening, listeners, None).await;
         }
@@ -449,6 +448,14 @@ impl RunningBroker {
         }
         closed.and(voter_stopped)
     }
+}
+
+/// Refuses settings with which no node starts, before anything is bound or written.
+async fn check_settings(fs: &dyn Fs, config: &Arc<BrokerConfig>) -> Result<(), StartError> {
+    formation::check_bootstrap_server(config).await?;
+    acl_authorizer::check(fs, config)?;
+    ClientConfig::check_broker_mechanism(config)
+        .map_err(|error| JoinError::Config(error.to_string()).into())
 }
 
 async fn stop_voter(voter: Option<RunningVoter>) -> io::Result<()> {

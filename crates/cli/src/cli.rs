@@ -7,7 +7,7 @@ use clap_complete::Shell;
 
 use self::exit::Exit;
 use self::node_command::{
-    ConfigArgs, ExportArgs, FormatArgs, ImportArgs, NodeCommand, RunOnNode, ServeArgs,
+    ConfigArgs, DryRun, ExportArgs, FormatArgs, ImportArgs, NodeCommand, RunOnNode, ServeArgs,
 };
 
 mod acl;
@@ -39,6 +39,7 @@ mod mirror;
 pub mod node_command;
 mod password;
 mod place;
+mod port;
 pub mod printable;
 mod produce;
 mod progress;
@@ -194,12 +195,18 @@ enum MetadataCommand {
 }
 
 /// Parses the command line and runs the command.
+#[deprecated(note = "use `run_with`, with which the check of a migration can try a start")]
 pub fn run(on_node: RunOnNode) -> Exit {
-    let words: Vec<_> = std::env::args_os().collect();
-    stand_in::run(&words).unwrap_or_else(|| execute(habits::parse(&words), on_node))
+    run_with(on_node, |_| None)
 }
 
-fn execute(cli: Cli, on_node: RunOnNode) -> Exit {
+/// Parses the command line and runs the command. The arguments have the code of the server.
+pub fn run_with(on_node: RunOnNode, dry_run: DryRun) -> Exit {
+    let words: Vec<_> = std::env::args_os().collect();
+    stand_in::run(&words).unwrap_or_else(|| execute(habits::parse(&words), on_node, dry_run))
+}
+
+fn execute(cli: Cli, on_node: RunOnNode, dry_run: DryRun) -> Exit {
     match cli.command.unwrap_or(Command::Serve(cli.serve)) {
         Command::Serve(mut args) => {
             if args.schema_registry {
@@ -215,13 +222,15 @@ fn execute(cli: Cli, on_node: RunOnNode) -> Exit {
                     .insert(0, format!("{}=true", crate::config::console::KEY));
             }
             if let Some(port) = args.port {
-                (args.config.overrides)
-                    .insert(0, format!("listeners=PLAINTEXT://127.0.0.1:{port}"));
+                match port::overrides(&args, port) {
+                    Ok(own) => args.config.overrides = [own, args.config.overrides].concat(),
+                    Err(reason) => return exit::fail(Exit::Config, &reason),
+                }
             }
             on_node(NodeCommand::Serve(args))
         }
         Command::Format(args) => on_node(NodeCommand::Format(args)),
-        Command::Config(ConfigCommand::Check(args)) => config::check(&args),
+        Command::Config(ConfigCommand::Check(args)) => config::check(&args, dry_run),
         Command::Config(ConfigCommand::Print(args)) => config::print(&args),
         Command::Config(ConfigCommand::Docs) => config::docs(),
         Command::Metadata(MetadataCommand::Dump { files }) => metadata::dump(&files),

@@ -175,3 +175,131 @@ fn a_voter_of_a_dynamic_quorum_is_told_the_list_of_voters() {
     assert_eq!(nodes[1].ended(), Some(78));
     nodes[1].says(&list);
 }
+
+/// What the start scripts of Strimzi and Bitnami do.
+fn delete_quorum_state(node: &Node) {
+    fs::remove_file(node.metadata_dir().join("quorum-state")).unwrap();
+}
+
+/// Three stopped nodes after a rollback without `hand-back`: their metadata logs have the topic `later`, and their Raft
+/// files are from before it.
+fn with_stale_raft_files() -> Vec<Node> {
+    let mut nodes = cluster();
+    write(&nodes[0], "a");
+    stop(&mut nodes);
+    let raft = |node: &Node| node.metadata_dir().join("raft");
+    let kept = |node: &Node| node.data_dir().with_extension("raft");
+    for node in &nodes {
+        let mut copy = Command::new("cp");
+        let copied = copy.arg("-R").args([raft(node), kept(node)]).status();
+        assert!(copied.unwrap().success());
+    }
+    start(&mut nodes);
+    create(&nodes[0], "later", 3);
+    nodes.iter().for_each(|node| lists(node, &["later", "t"]));
+    stop(&mut nodes);
+    hand_back(&nodes);
+    for node in &nodes {
+        fs::rename(kept(node), raft(node)).unwrap();
+    }
+    nodes
+}
+
+#[test]
+fn a_second_migration_keeps_what_was_added_beside_stale_raft_files() {
+    let mut nodes = with_stale_raft_files();
+    let before = files(&nodes[0]);
+    nodes[0].start();
+    assert_eq!(nodes[0].ended(), Some(78));
+    nodes[0].says(IMPORT);
+    assert_eq!(files(&nodes[0]), before);
+    delete_quorum_state(&nodes[1]);
+    hand_back(&nodes[2..]);
+    assert!(!nodes[2].metadata_dir().join("raft").exists());
+    nodes.iter_mut().for_each(|node| node.set(IMPORT));
+    start(&mut nodes);
+    lists(&nodes[0], &["later", "t"]);
+    has(&nodes[1], &["a"]);
+    healthy(&nodes[0]);
+}
+
+#[test]
+fn a_voter_that_missed_the_rollback_does_not_bring_old_metadata_back() {
+    let mut nodes = cluster();
+    stop(&mut nodes);
+    start(&mut nodes[..2]);
+    create(&nodes[0], "later", 2);
+    stop(&mut nodes[..2]);
+    hand_back(&nodes[..2]);
+    nodes.iter_mut().for_each(|node| node.set(IMPORT));
+    nodes.iter_mut().for_each(Node::start);
+    nodes[0].says("a rollback has missed them");
+    nodes.iter_mut().for_each(Node::kill);
+    hand_back(&nodes);
+    start(&mut nodes);
+    lists(&nodes[2], &["later", "t"]);
+}
+
+#[test]
+fn a_recovery_does_not_use_stale_raft_files() {
+    let mut nodes = with_stale_raft_files();
+    let printed = nodes[0].offline("quorum recover --execute");
+    assert!(printed.is_ok(), "{printed:?}");
+    let alone = voter_list(&nodes[..1]);
+    nodes[0].set(&alone);
+    nodes[0].set("ottla.controller.listener.enable=true");
+    start(&mut nodes[..1]);
+    lists(&nodes[0], &["later", "t"]);
+}
+
+#[test]
+fn voters_that_have_only_lost_their_mark_go_on_or_back() {
+    let mut nodes = cluster();
+    write(&nodes[0], "a");
+    nodes.iter_mut().for_each(Node::kill);
+    nodes.iter().for_each(delete_quorum_state);
+    start(&mut nodes);
+    has(&nodes[0], &["a"]);
+    stop(&mut nodes);
+    nodes.iter().for_each(delete_quorum_state);
+    hand_back(&nodes);
+}
+
+#[test]
+fn the_check_reports_the_error_of_a_start_and_changes_nothing() {
+    let mut nodes = cluster();
+    healthy(&nodes[0]);
+    let file = nodes[2].data_dir().with_extension("properties");
+    let settings = format!(
+        "process.roles=broker,controller\nnode.id=3\ncontroller.listener.names=CONTROLLER\n\
+         listeners=PLAINTEXT://{},CONTROLLER://{}\nlog.dirs={}\n{}\n",
+        nodes[2].address,
+        nodes[2].controller,
+        nodes[2].data_dir().display(),
+        voter_list(&nodes)
+    );
+    fs::write(&file, settings).unwrap();
+    nodes[2].stop();
+    hand_back(&nodes[2..]);
+    let address = nodes[0].address.clone();
+    let check = || {
+        let mut command = Command::new(OTTLA);
+        command.args(["config", "check", "--move-in", "-b", &address]);
+        String::from_utf8(command.arg(&file).output().unwrap().stdout).unwrap()
+    };
+    let before = files(&nodes[2]);
+    let printed = check();
+    assert!(printed.contains("Steps:"), "{printed}");
+    assert!(!printed.contains("would not start"), "{printed}");
+    assert!(!printed.contains("whether Ottla starts"), "{printed}");
+    assert_eq!(files(&nodes[2]), before);
+
+    let meta = nodes[2].data_dir().join("meta.properties");
+    let text = fs::read_to_string(&meta).unwrap();
+    fs::write(&meta, text.replace("node.id=3", "node.id=7")).unwrap();
+    let reason = format!("{} belongs to node 7", nodes[2].data_dir().display());
+    let printed = check();
+    assert!(printed.contains(&reason), "{printed}");
+    nodes[2].start();
+    nodes[2].says(&reason);
+}

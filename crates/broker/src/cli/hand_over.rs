@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use ottla_cli::cli::exit::{Exit, fail};
 use ottla_cli::cli::node_command::{ConfigArgs, ExportArgs, ImportArgs, voter};
+use ottla_cli::cli::printable::printable;
 use ottla_cli::cli::{data_owner, load, print};
 use ottla_storage::fs::{Fs, OsFs};
 
@@ -70,29 +71,31 @@ pub(super) fn export(args: &ExportArgs) -> Exit {
 fn hand_back(args: &ConfigArgs) -> Exit {
     run(args, |fs, config| {
         let done = server::hand_back(fs, config, SystemClock.now())?;
-        let mut warnings = String::new();
-        let has = match done {
+        let paragraphs = |lines: &[String]| {
+            let lines = lines.iter().map(|line| format!("\n{}\n", printable(line)));
+            Vec::from_iter(lines).concat()
+        };
+        let (has, warnings) = match done {
             HandedBack::Metadata {
                 summary,
                 version,
-                later_configs,
-            } => {
-                warnings = delay_warning(&summary.delayed);
-                if !later_configs.is_empty() {
-                    let _ = writeln!(
-                        warnings,
-                        "\nApache Kafka {version} may not know these configs, and then refuses other changes to their topics \
-                         until you delete them: {}",
-                        later_configs.join(", ")
-                    );
-                }
-                let cluster_id = summary.cluster_id;
-                let topics = summary.topics;
-                &format!("cluster {cluster_id}, topics {topics}, metadata.version {version}")
-            }
-            HandedBack::KeptFiles => "it has the files that were kept for it",
-            HandedBack::NoMetadata => "it fetches the metadata again",
-            HandedBack::Unchanged => "its metadata log needed no change",
+                warnings,
+            } => (
+                format!(
+                    "cluster {}, topics {}, metadata.version {version}",
+                    summary.cluster_id, summary.topics
+                ),
+                paragraphs(&warnings) + &delay_warning(&summary.delayed),
+            ),
+            HandedBack::KeptFiles => (
+                "it has the files that were kept for it".to_owned(),
+                String::new(),
+            ),
+            HandedBack::NoMetadata => ("it fetches the metadata again".to_owned(), String::new()),
+            HandedBack::Unchanged { warnings } => (
+                "its metadata log needed no change".to_owned(),
+                paragraphs(&warnings),
+            ),
         };
         Ok(format!(
             "node {} is ready for Apache Kafka: {has}\n\

@@ -14,16 +14,17 @@ use ottla_storage::fs::Fs;
 use super::StartError;
 use super::data_dirs::{DataDirs, NewCluster};
 use crate::clock::Clock;
+use crate::cluster::JoinError;
 use crate::config::{BrokerConfig, Endpoint, SecurityProtocol};
 use crate::metadata::controller::supported_features;
 use crate::metadata::embedded_controller::EmbeddedController;
 use crate::metadata::format::{METADATA_DIR, activation_records, read_bootstrap};
 use crate::metadata::image::{MetadataImage, MetadataProvenance};
-use crate::metadata::incarnation;
 use crate::metadata::loader::MetadataLoader;
 use crate::metadata::quorum::Identity;
 use crate::metadata::raft_log::{LogReplay, MetadataLog, MetadataLogConfig};
 use crate::metadata::record::MetadataRecord;
+use crate::metadata::{incarnation, kafka_release};
 
 /// Opens the metadata log in `dirs` as its leader. A new log gets the initial records of a cluster.
 pub(super) fn open(
@@ -42,6 +43,7 @@ pub(super) fn open(
     };
     let mut log = open_log()?;
     let (mut loader, mut bootstrap) = replay(&mut log, config, now)?;
+    check_supported(loader.latest())?;
     if loader.open_transaction().is_none() && has_changed_dirs(&**fs, &log, dirs)? {
         let log_of_new_dir = log.hand_over(identity.voters(), loader.latest().to_records());
         log_of_new_dir.complete(now).map_err(failed)?;
@@ -73,6 +75,12 @@ pub(super) fn open(
         ))?;
     }
     Ok(controller)
+}
+
+/// Refuses metadata that no controller of this release can continue.
+pub(super) fn check_supported(image: &MetadataImage) -> Result<(), StartError> {
+    kafka_release::check_controller(image)
+        .map_err(|error| JoinError::Config(error.to_string()).into())
 }
 
 /// Whether the only voter in `log` is this node under the id of another directory. Either the log was moved from there to a

@@ -11,7 +11,8 @@ use ottla_storage::backup::restored;
 use ottla_storage::fs::Fs;
 
 use super::data_dirs::{DataDirError, DataDirs, NewCluster};
-use super::hand_over::{HandOverError, in_trash, take_over};
+use super::hand_over::stale_raft_files::RaftFiles;
+use super::hand_over::{HandOverError, in_trash, remove_raft_files, take_over};
 use super::{StartError, embedded_controller};
 use crate::clock::Clock;
 use crate::cluster::JoinError;
@@ -150,7 +151,9 @@ pub(super) fn lock_dirs(
     let dir = config.metadata_log_dir();
     let files = ottla_quorum::inspect(Arc::clone(fs), &dir.join(METADATA_DIR));
     let files = files.map_err(embedded_controller::failed)?;
-    if let Some(group) = files.and_then(|files| files.group) {
+    let raft_files = RaftFiles::of(fs, config, clock.now()).map_err(HandOverError::at_start)?;
+    let is_stale = raft_files == RaftFiles::Stale;
+    if let Some(group) = files.and_then(|files| files.group).filter(|_| !is_stale) {
         if dirs.is_new() && config.log_dirs().contains(&dir) {
             return Err(DataDirError::NoMetaProperties(dir).into());
         }
@@ -158,7 +161,17 @@ pub(super) fn lock_dirs(
         return Ok((dirs, None));
     }
     let kafka_log = take_over::kafka_log(fs, config, &dirs, clock.now());
-    Ok((dirs, kafka_log.map_err(HandOverError::at_start)?))
+    let kafka_log = kafka_log.map_err(HandOverError::at_start)?;
+    if is_stale {
+        tracing::warn!(
+            "Apache Kafka has continued the metadata log, so the old Raft files are discarded"
+        );
+    }
+    // A take-over has replaced them already. A sole voter needs none, and founds its quorum again.
+    if is_stale && kafka_log.is_none() {
+        remove_raft_files(&**fs, &dir.join(METADATA_DIR)).map_err(HandOverError::at_start)?;
+    }
+    Ok((dirs, kafka_log))
 }
 
 fn taken() -> io::Error {

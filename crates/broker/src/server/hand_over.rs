@@ -31,11 +31,13 @@ mod controller_properties;
 mod hand_back;
 mod import;
 mod kafka_files;
+pub(super) mod stale_raft_files;
 pub(super) mod take_over;
 mod voter;
 
 pub(crate) use hand_back::{HandedBack, hand_back};
 pub(crate) use import::import_metadata;
+pub(super) use voter::remove_raft_files;
 pub(crate) use voter::{Survivor, leave_quorum, recover_quorum};
 
 /// File with the settings of an exported controller, in its data directory.

@@ -7,6 +7,7 @@ use clap::Args;
 
 use super::connect::Common;
 use super::exit::{Exit, fail};
+use super::node_command::DryRun;
 use super::{ConfigArgs, load, print as write};
 use crate::clock::{Clock, SystemClock};
 use crate::config::{BrokerConfig, HTTP_LISTENER, docs as text};
@@ -34,14 +35,14 @@ pub(super) struct CheckArgs {
     common: Common,
 }
 
-pub(super) fn check(args: &CheckArgs) -> Exit {
+pub(super) fn check(args: &CheckArgs, dry_run: DryRun) -> Exit {
     match &args.file {
         Some(_) if !args.move_in && (args.common.json || args.common.connect.is_given()) => fail(
             Exit::Config,
             "--json and the options of the connection need --move-in",
         ),
         Some(file) if !args.move_in => check_file(file.clone(), args.strict),
-        file => move_in::run(file.as_deref(), &args.common),
+        file => move_in::run(file.as_deref(), &args.common, dry_run),
     }
 }
 

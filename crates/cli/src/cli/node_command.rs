@@ -41,6 +41,9 @@ pub enum OpenTransactions {
 /// Runs such a command.
 pub type RunOnNode = fn(NodeCommand) -> Exit;
 
+/// Starts a node on a copy of its files, and returns the message with which it fails. `None` if it cannot try.
+pub type DryRun = fn(&BrokerConfig) -> Option<Result<(), String>>;
+
 #[derive(Args, Clone, Debug, Default)]
 pub struct ServeArgs {
     #[command(flatten)]
@@ -53,9 +56,10 @@ pub struct ServeArgs {
     /// With --ephemeral: run a cluster of N processes on the loopback address. Its topics have up to three replicas
     #[arg(long, value_name = "N", requires = "ephemeral", value_parser = clap::value_parser!(u8).range(2..=9))]
     pub nodes: Option<u8>,
-    /// With --ephemeral: listen on this port of the loopback address, and not on a free one. Further nodes take the
-    /// ports after it. With 9092, the status page is on its usual port 9404 if that is free
-    #[arg(long, requires = "ephemeral", conflicts_with = "config", value_parser = clap::value_parser!(u16).range(1..=65_000))]
+    /// Listen on this port instead of 9092, for example beside Apache Kafka. If port 9404 is taken too, the status page
+    /// gets a free one. With --ephemeral, further nodes take the ports after it, and the status page gets a free port
+    /// unless this one is 9092
+    #[arg(long, conflicts_with = "config", value_parser = clap::value_parser!(u16).range(1..=65_000))]
     pub port: Option<u16>,
     /// With --ephemeral: let a test kill nodes and make requests fail. See `ottla fault`
     #[arg(long, requires = "ephemeral")]

@@ -167,8 +167,8 @@ impl Voter {
                         self.kafka_log.is_some() && problem == Problem::NoLeader(Vec::new());
                     if is_split && self.state.borrow().problem.as_ref() != Some(&problem) {
                         tracing::warn!(
-                            "this node has Apache Kafka's metadata, and other voters have Ottla's. If you have run `ottla \
-                             metadata hand-back` here, stop all voters, and run it on the others too"
+                            "this node has Apache Kafka's metadata, and other voters have Ottla's, because a rollback has \
+                             missed them. Stop all voters, run `ottla metadata hand-back` on each, and start them again"
                         );
                     }
                     self.publish_idle(Phase::Forming, Some(problem));

@@ -9,38 +9,20 @@ use ottla_protocol::ids::{BrokerId, Timestamp};
 use ottla_storage::fs::Fs;
 use ottla_storage::inspect::journal;
 
-use super::import::{SCRATCH, with_scratch};
+use super::import::{SCRATCH, read_own_log, with_scratch};
 use super::kafka_files::KafkaFiles;
+use super::stale_raft_files::RaftFiles;
 use super::voter::{leave_quorum, remove_raft_files};
 use super::{HandOverError, HandedOver, StoppedNode, io_failed, lock_dirs, refused};
 use crate::config::BrokerConfig;
 use crate::metadata::format::METADATA_DIR;
-use crate::metadata::image::MetadataImage;
+use crate::metadata::kafka_release::rollback_warnings;
 use crate::metadata::record::MetadataVersion;
 use crate::metadata::record::control::VotersRecord;
 use crate::metadata::voter::raft_tail::RaftTail;
+use crate::metadata::voter::replica::has_records;
 use crate::metadata::voter::voter_state::VoterState;
 use crate::server::embedded_controller::failed;
-
-/// The topic configs that Apache Kafka 3.6 does not have, with the first `metadata.version` whose release is known to.
-const LATER_CONFIGS: [(&str, MetadataVersion); 10] = [
-    ("compression.gzip.level", MetadataVersion::IBP_3_9_IV0),
-    ("compression.lz4.level", MetadataVersion::IBP_3_9_IV0),
-    ("compression.zstd.level", MetadataVersion::IBP_3_9_IV0),
-    ("remote.log.copy.disable", MetadataVersion::IBP_3_9_IV0),
-    ("remote.log.delete.on.disable", MetadataVersion::IBP_3_9_IV0),
-    ("internal.segment.bytes", MetadataVersion::IBP_4_1_IV1),
-    (
-        "errors.deadletterqueue.group.enable",
-        MetadataVersion::IBP_4_4_IV1,
-    ),
-    (
-        "max.decompressed.message.bytes",
-        MetadataVersion::IBP_4_4_IV1,
-    ),
-    ("remote.copy.lag.bytes", MetadataVersion::IBP_4_4_IV1),
-    ("remote.copy.lag.ms", MetadataVersion::IBP_4_4_IV1),
-];
 
 /// What Kafka finds in the directories.
 #[derive(Debug)]
@@ -49,15 +31,15 @@ pub(crate) enum HandedBack {
     Metadata {
         summary: HandedOver,
         version: MetadataVersion,
-        /// The configs that the release of that version does not know, such as `compression.lz4.level of orders`.
-        later_configs: Vec<String>,
+        /// What the release of that version will not understand.
+        warnings: Vec<String>,
     },
     /// The files that it had before an unfinished take-over, or that an interrupted command has written.
     KeptFiles,
     /// No copy of the metadata: this is only a broker, which fetches them again.
     NoMetadata,
     /// What was there, because this is no voter of Ottla's.
-    Unchanged,
+    Unchanged { warnings: Vec<String> },
 }
 
 /// Prepares the directories of a stopped node for Apache Kafka. If it is interrupted, it must be run again.
@@ -76,9 +58,26 @@ pub(crate) fn hand_back(
     for path in locked.log_dirs().iter().map(|it| it.path()) {
         journal::replay(fs, path).map_err(|error| io_failed(path, error))?;
     }
-    if VoterState::read(&**fs, &dir).map_err(io)?.is_none() {
+    let is_marked = || {
+        VoterState::read(&**fs, &dir)
+            .map(|it| it.is_some())
+            .map_err(io)
+    };
+    if !is_marked()? {
+        match RaftFiles::of(fs, config, now)? {
+            RaftFiles::Unused => {}
+            // A start script has deleted the mark, but Kafka has added nothing.
+            RaftFiles::Current => VoterState::default().write(&**fs, &dir).map_err(io)?,
+            RaftFiles::Stale => remove_raft_files(&**fs, &dir)?,
+        }
+    }
+    if !is_marked()? {
         if !config.joins_cluster() {
-            return Ok(HandedBack::Unchanged);
+            let mut warnings = Vec::new();
+            if has_records(&**fs, &dir).map_err(io)? {
+                warnings = rollback_warnings(&read_own_log(fs, config, now)?.1);
+            }
+            return Ok(HandedBack::Unchanged { warnings });
         }
         drop(locked);
         // Kafka before 3.9 cannot read the voters in the copy.
@@ -96,7 +95,7 @@ pub(crate) fn hand_back(
             let done = HandedBack::Metadata {
                 summary: node.summary(),
                 version,
-                later_configs: later_configs(&node.image),
+                warnings: rollback_warnings(&node.image),
             };
             let is_dynamic = is_dynamic(config, &tail, version)?;
             let voters = VotersRecord {
@@ -123,22 +122,6 @@ pub(crate) fn hand_back(
     remove_raft_files(&**fs, &dir)?;
     files.restore(now).map_err(io)?;
     Ok(done)
-}
-
-fn later_configs(image: &MetadataImage) -> Vec<String> {
-    let version = image.features.metadata_version();
-    let mut found = Vec::new();
-    for topic in image.topics.iter().map(|topic| topic.name()) {
-        for (key, since) in LATER_CONFIGS {
-            if version < since && image.configs.topic(topic).contains_key(key) {
-                found.push(format!("{key} of {topic}"));
-            }
-        }
-        let keys = image.configs.topic(topic).keys();
-        let of_schemas = keys.filter(|key| crate::config::schema_validation::is_key(key));
-        found.extend(of_schemas.map(|key| format!("{key} of {topic}")));
-    }
-    found
 }
 
 /// Whether Kafka is to find the voters in the log. Otherwise it takes them from the settings, which must have the right ones.

@@ -22,11 +22,12 @@ use crate::metadata::quorum::Identity;
 use crate::metadata::quorum_state::QuorumState;
 use crate::metadata::raft_log::LogReplay;
 use crate::metadata::record::AbortTransactionRecord;
+use crate::metadata::snapshot::SnapshotId;
 use crate::metadata::voter::replica::{has_records, set_aside};
 use crate::metadata::voter::voter_state::VoterState;
 use crate::server::StartError;
 use crate::server::data_dirs::{DataDirError, is_same};
-use crate::server::embedded_controller::{failed, limits, replay};
+use crate::server::embedded_controller::{check_supported, failed, limits, replay};
 
 /// The directory in that of the metadata log with copies of the controllers' logs, which opening them may repair.
 pub(super) const SCRATCH: &str = "importing";
@@ -108,6 +109,7 @@ pub(crate) fn import_metadata(
         let epochs = sources.iter().map(|it| it.epoch);
         let epoch = epochs.chain(own.map(|it| it.epoch)).max();
         let Source { id, log, image, .. } = choose(sources)?;
+        check_supported(&image)?;
         let formatted = dirs.format(fs, config, None, Some(cluster_id.clone()), now);
         formatted.map_err(StartError::from)?;
         remove_raft_files(&**fs, &dir)?;
@@ -140,6 +142,19 @@ pub(super) fn with_scratch<T>(
     let result = work();
     remove().map_err(|error| io_failed(&scratch, error))?;
     result
+}
+
+/// Where this node's own metadata log ends, and its metadata. The files stay as they are.
+pub(super) fn read_own_log(
+    fs: &Arc<dyn Fs>,
+    config: &BrokerConfig,
+    now: Timestamp,
+) -> Result<(SnapshotId, MetadataImage), HandOverError> {
+    let path = config.metadata_log_dir();
+    with_scratch(&**fs, &path.join(METADATA_DIR), || {
+        let own = read_controller(fs, config, &path, config.node_id(), now)?;
+        Ok((own.log.end(), own.image))
+    })
 }
 
 fn lock_controller(

@@ -18,11 +18,12 @@ use super::voter::remove_raft_files;
 use super::{HandOverError, io_failed, lock_dirs, records_of, refused};
 use crate::config::{BrokerConfig, Endpoint};
 use crate::metadata::format::METADATA_DIR;
+use crate::metadata::quorum_state::QuorumState;
 use crate::metadata::voter::replica::has_records;
 use crate::metadata::voter::voter_state::VoterState;
 use crate::server::StartError;
 use crate::server::data_dirs::DataDirs;
-use crate::server::embedded_controller::failed;
+use crate::server::embedded_controller::{check_supported, failed};
 
 const KEY: &str = "ottla.metadata.import.enable";
 /// The file among the Raft files that says where Kafka's log ended when they were created.
@@ -39,7 +40,7 @@ pub(in crate::server) fn kafka_log(
     let dir = config.metadata_log_dir().join(METADATA_DIR);
     let io = |error| io_failed(&dir, error);
     KafkaFiles::new(&**fs, &dir).restore(now).map_err(io)?;
-    let is_enabled = config.get(KEY).is_some_and(|value| value == "true");
+    let is_enabled = is_enabled(config);
     let own = match of_voter(fs, config, now) {
         Ok(Some(own)) if !restored::recognize(&**fs, dirs.log_dirs()).map_err(io)? => own,
         Err(error) if is_enabled => return Err(error),
@@ -53,6 +54,7 @@ pub(in crate::server) fn kafka_log(
             dir.display()
         )));
     }
+    check_supported(&own.image)?;
     let end = own.log.end();
     let compared = dir.join(DIR_NAME).join(COMPARED_END);
     let name = end.file_name();
@@ -70,6 +72,10 @@ pub(in crate::server) fn kafka_log(
     }))
 }
 
+fn is_enabled(config: &BrokerConfig) -> bool {
+    config.get(KEY).is_some_and(|value| value == "true")
+}
+
 /// The metadata of this node, if it is one of several voters of Kafka's.
 fn of_voter(
     fs: &Arc<dyn Fs>,
@@ -83,7 +89,12 @@ fn of_voter(
     {
         return Ok(None);
     }
-    let own = with_scratch(&**fs, &dir, || read_own(fs, config, now))?;
+    let mut own = with_scratch(&**fs, &dir, || read_own(fs, config, now))?;
+    // The voters of a static quorum are only in `quorum-state`, which start scripts delete. Kafka then uses its settings.
+    let has_state = fs.stat(&QuorumState::path(&dir)).map_err(io)?.is_some();
+    if own.voters.is_empty() && !has_state && is_enabled(config) {
+        own.voters = config.static_voters().iter().map(|(id, _)| *id).collect();
+    }
     Ok(Some(own).filter(|it| it.voters.len() > 1 && it.voters.contains(&it.id)))
 }
 

@@ -10,6 +10,7 @@ use ottla_storage::fs::{Fs, remove_if_exists};
 use ottla_storage::own_files::LATE_REPLICAS;
 
 use super::kafka_files::KafkaFiles;
+use super::stale_raft_files::RaftFiles;
 use super::{HandOverError, StoppedNode, io_failed, lock_dirs, refused};
 use crate::config::BrokerConfig;
 use crate::metadata::format::METADATA_DIR;
@@ -78,7 +79,11 @@ pub(crate) fn recover_quorum(
         is_recovered: true,
     };
     let inspect = || ottla_quorum::inspect(Arc::clone(fs), &dir).map_err(failed);
-    if inspect()?.is_some_and(|files| files.last_entry.is_some()) {
+    let is_stale = || {
+        let _locked = lock_dirs(fs, config)?;
+        RaftFiles::of(fs, config, now).map(|files| files == RaftFiles::Stale)
+    };
+    if inspect()?.is_some_and(|files| files.last_entry.is_some()) && !is_stale()? {
         let mut recovery = None;
         match execute.then(|| StoppedNode::open(fs, config, now)) {
             Some(Ok(node)) => {
@@ -163,7 +168,7 @@ fn give_up_witnesses(
 }
 
 /// Delete the Raft files in `dir`, all at once as far as a start can tell.
-pub(super) fn remove_raft_files(fs: &dyn Fs, dir: &Path) -> Result<(), HandOverError> {
+pub(in crate::server) fn remove_raft_files(fs: &dyn Fs, dir: &Path) -> Result<(), HandOverError> {
     let (files, doomed) = (dir.join(DIR_NAME), dir.join(format!("{DIR_NAME}.deleted")));
     let remove = |path: &Path| match fs.stat(path)? {
         Some(_) => fs.remove_dir(path),

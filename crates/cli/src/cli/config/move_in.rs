@@ -18,6 +18,7 @@ use crate::cli::cluster::describe_quorum;
 use crate::cli::cluster::voters::Voters;
 use crate::cli::connect::{self, CommandError, Common};
 use crate::cli::exit::Exit;
+use crate::cli::node_command::DryRun;
 use crate::cli::printable::printable;
 use crate::cli::{load, print};
 use crate::client::{Client, ClientError, configs};
@@ -36,10 +37,12 @@ mod tests;
 mod way;
 
 /// Prints the way, what stands in it, and the steps. Exits with 1 if anything stands in the way.
-pub(super) fn run(file: Option<&Path>, common: &Common) -> Exit {
+pub(super) fn run(file: Option<&Path>, common: &Common, dry_run: DryRun) -> Exit {
     connect::run(&common.connect, async |client| {
         let cluster = read_cluster(&client).await?;
-        let file = file.map(|path| read_file(path, &cluster)).transpose()?;
+        let file = file
+            .map(|path| read_file(path, &cluster, dry_run))
+            .transpose()?;
         let found = assess(&cluster, file.as_ref());
         let text = if common.json {
             as_json(&found, &cluster.id)
@@ -183,20 +186,34 @@ fn set_for(all: &[DescribeConfigsResourceResult], sources: &[i8]) -> BTreeMap<St
     set.map(pair).collect()
 }
 
-/// Reads the file as Ottla would, after the line with the voters has been added to it.
-fn read_file(path: &Path, cluster: &Cluster) -> Result<NodeFile, CommandError> {
+/// Reads the file as Ottla would, after the lines for the controllers have been added to it, and tries a start with it.
+fn read_file(path: &Path, cluster: &Cluster, dry_run: DryRun) -> Result<NodeFile, CommandError> {
     let load = |overrides| {
         load::only_file(path.to_owned(), overrides, false).map_err(CommandError::Config)
     };
-    let mut loaded = load(Vec::new())?;
+    let import = || "ottla.metadata.import.enable=true".to_owned();
+    let mut loaded = load(vec![import()])?;
     let has_list = (loaded.report.findings.iter()).any(|it| it.key == "controller.quorum.voters");
     let needs_list = !has_list && loaded.config.is_err();
     if let Some(line) = cluster.voters_line().filter(|_| needs_list) {
-        loaded = load(vec![line])?;
+        loaded = load(vec![import(), line])?;
     }
     let config = loaded.config.as_ref().ok();
     let faults = config.map(faults).unwrap_or_default();
+    let is_formatted = |config: &&BrokerConfig| {
+        let mut dirs = config
+            .log_dirs()
+            .into_iter()
+            .chain([config.metadata_log_dir()]);
+        // If this user may not look, the dry run says so.
+        dirs.any(|dir| {
+            dir.join(meta_properties::FILE_NAME)
+                .try_exists()
+                .unwrap_or(true)
+        })
+    };
     Ok(NodeFile {
+        dry_run: config.filter(is_formatted).and_then(dry_run),
         findings: loaded.report.findings.clone(),
         faults: faults.into_iter().map(|fault| fault.into_text()).collect(),
         has_remote_tier: config.is_some_and(|it| it.remote_storage().is_some()),

@@ -8,6 +8,7 @@ use super::way::Way;
 use super::{obstacles, steps};
 use crate::config::report::Verdict;
 use crate::config::topic_key;
+use crate::metadata::record::MetadataVersion;
 
 /// The releases with which `compat-tests` exchanges brokers and controllers.
 const TESTED: [&str; 4] = ["3.6", "3.9", "4.1", "4.4"];
@@ -43,7 +44,7 @@ pub(super) fn assess(cluster: &Cluster, file: Option<&NodeFile>) -> Assessment {
         way,
         obstacles: found,
         differences: Vec::from_iter(is_in_place.then(|| differences(cluster, file, way))).concat(),
-        not_checked: not_checked(cluster, file.is_some() || !is_in_place, way),
+        not_checked: not_checked(cluster, file, way),
         steps: steps::of(cluster, way),
     }
 }
@@ -93,6 +94,12 @@ fn differences(cluster: &Cluster, file: Option<&NodeFile>, way: Way) -> Vec<Stri
             "the config {key} has no effect, as in Apache Kafka 4. It is set for {topics}"
         ));
     }
+    if cluster.metadata_version() < Some(MetadataVersion::IBP_3_7_IV0) {
+        lines.push(format!(
+            "below metadata.version 3.7, a broker with empty data directories needs ottla.cluster.id={} to join Kafka's controllers",
+            cluster.id
+        ));
+    }
     let tight = cluster
         .topics
         .iter()
@@ -103,14 +110,17 @@ fn differences(cluster: &Cluster, file: Option<&NodeFile>, way: Way) -> Vec<Stri
     lines
 }
 
-fn not_checked(cluster: &Cluster, has_file: bool, way: Way) -> Vec<String> {
+fn not_checked(cluster: &Cluster, file: Option<&NodeFile>, way: Way) -> Vec<String> {
     let mut lines = vec!["clients: Ottla serves none that is older than Kafka 0.11".to_owned()];
     if way == Way::Mirror {
         return lines;
     }
     lines
         .push("programs that read the brokers' JMX metrics; Ottla has /metrics instead".to_owned());
-    lines.push(if has_file {
+    if file.is_some_and(|it| it.dry_run.is_none()) {
+        lines.push("whether Ottla starts on this node's data directories: that needs valid settings, and this command must run on the node".to_owned());
+    }
+    lines.push(if file.is_some() {
         "the certificates and passwords of the other nodes: run this command on each".to_owned()
     } else {
         "the nodes' files, certificates and passwords: run this command on each node, with its server.properties".to_owned()

@@ -57,6 +57,8 @@ pub(super) struct NodeFile {
     pub(super) has_remote_tier: bool,
     /// That of its data directories.
     pub(super) cluster_id: Option<String>,
+    /// The outcome of a start on a copy of these; `None` if they are not on this machine, or the settings are invalid.
+    pub(super) dry_run: Option<Result<(), String>>,
 }
 
 impl Broker {

@@ -6,7 +6,7 @@ use super::cluster::{Cluster, NodeFile};
 use super::named::named;
 use crate::config::report::Verdict;
 use crate::config::{self, Class, ConfigType, Key};
-use crate::metadata::controller::supported_features;
+use crate::metadata::kafka_release::check_feature;
 use crate::metadata::record::MetadataVersion;
 
 const KAFKA_PACKAGE: &str = "org.apache.kafka.";
@@ -54,12 +54,19 @@ pub(super) fn of_kind(cluster: &Cluster) -> Vec<String> {
     found.extend(named(old.map(|it| it.id)).map(|ids| {
         format!("the brokers {ids} are older than Apache Kafka 3.6: upgrade them first")
     }));
-    for (name, level) in &cluster.features {
-        let range = supported_features().find(|(known, ..)| known == name);
-        if !range.is_some_and(|(_, min, max)| (min..=max).contains(level)) && *level > 0 {
-            found.push(format!("the cluster has {name} at level {level}, which this release of Ottla does not support"));
-        }
-    }
+    // Such a broker may store what no feature level announces.
+    let brokers = cluster.brokers.iter();
+    let new = brokers.filter(|it| it.newest > Some(MetadataVersion::MAXIMUM));
+    found.extend(named(new.map(|it| it.id)).map(|ids| {
+        format!(
+            "the brokers {ids} are too new: they support more than metadata.version {}, the last that this release of Ottla \
+             knows. Use a later release, or copy the topics with mirrors",
+            MetadataVersion::MAXIMUM
+        )
+    }));
+    let features = cluster.features.iter();
+    let unsupported = features.filter_map(|(name, level)| check_feature(name, *level).err());
+    found.extend(unsupported.map(|error| error.to_string()));
     found
 }
 
@@ -70,6 +77,8 @@ pub(super) fn of_settings(cluster: &Cluster, file: Option<&NodeFile>) -> Vec<Str
         findings.filter(|it| it.verdict.is_fatal(false) || it.verdict == Verdict::Unsupported);
     let mut found: Vec<_> = findings.clone().map(ToString::to_string).collect();
     found.extend(file.iter().flat_map(|file| file.faults.clone()));
+    let failure = file.and_then(|file| file.dry_run.clone()?.err());
+    found.extend(failure.map(|error| format!("Ottla would not start on this node: {error}")));
     let other = file.and_then(|file| file.cluster_id.as_ref());
     found.extend(other.filter(|id| **id != cluster.id).map(|id| {
         format!("the file belongs to a node of another cluster, {id}: name one of its brokers with --bootstrap-server")

@@ -69,7 +69,15 @@ fn the_way_follows_from_the_controllers() {
 #[test]
 fn some_clusters_have_only_mirrors() {
     type Change = fn(&mut Cluster);
-    let changes: [(Change, &str); 4] = [
+    let changes: [(Change, &str); 6] = [
+        (
+            |it| it.brokers[0].newest = Some(MetadataVersion(MetadataVersion::MAXIMUM.0 + 1)),
+            "brokers 1 are too new",
+        ),
+        (
+            |it| _ = it.features.insert(METADATA_VERSION_FEATURE.to_owned(), 99),
+            "level 99, which is too new",
+        ),
         (|it| it.quorum = None, "ZooKeeper"),
         (|it| it.quorum = Some(Err("refused".to_owned())), "managed"),
         (
@@ -199,5 +207,28 @@ fn the_file_of_another_cluster_is_an_obstacle() {
             ..NodeFile::default()
         };
         assert_eq!(assess(&cluster, Some(&file)).obstacles.len(), obstacles);
+    }
+}
+
+#[test]
+fn a_failed_dry_run_is_an_obstacle_and_a_missing_one_is_named() {
+    for (dry_run, is_obstacle, is_unchecked) in [
+        (Some(Ok(())), false, false),
+        (Some(Err("a reason".to_owned())), true, false),
+        (None, false, true),
+    ] {
+        let file = NodeFile {
+            dry_run,
+            ..NodeFile::default()
+        };
+        let found = assess(&cluster("3.9", &[100]), Some(&file));
+        assert_eq!(
+            has(&found.obstacles, "not start on this node: a reason"),
+            is_obstacle
+        );
+        assert_eq!(
+            has(&found.not_checked, "whether Ottla starts"),
+            is_unchecked
+        );
     }
 }
