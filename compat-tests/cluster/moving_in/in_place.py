@@ -176,6 +176,40 @@ def one_stop(release: str, is_dynamic: bool, context: Context) -> None:
         progresses(application, load)
 
 
+def roll_back_by_image(site: Site) -> None:
+    """Starts Apache Kafka without `hand-back`, as the scripts of Strimzi and Bitnami do."""
+    for machine in site.machines:
+        (machine.data / "__cluster_metadata-0/quorum-state").unlink(missing_ok=True)
+    site.start(site.machines)
+
+
+@SUITE.case
+def second_migration(context: Context) -> None:
+    """Three nodes with both roles roll back to Apache Kafka 3.9 without `hand-back`, and migrate again with all that Kafka has added.
+    Ottla has refused what that release cannot read."""
+    serve, _status = lines_of("stop-once")
+    site = Site(context, "3.9", has_both_roles=True)
+    first = site.brokers[0]
+    with in_use(context, site, all_stop=True) as clients:
+        def migrate() -> None:
+            site.check_move("one-stop")
+            site.stop()
+            site.start(site.machines, serve)
+            progresses(*clients)
+
+        migrate()
+        refused = first.run(f"ottla acl add --principal {APP} --operation two-phase-commit --transactional-id any")
+        assert "require metadata version 4.1-IV0" in refused.stdout + refused.stderr, refused
+        site.stop()
+        roll_back_by_image(site)
+        for line in ("topic create of-kafka", "user add of-kafka", "acl add --principal of-kafka --operation read --topic of-kafka"):
+            first.ottla(f"ottla {line}")
+        progresses(*clients)
+        migrate()
+        for kind in ("topic", "user", "acl"):
+            assert "of-kafka" in first.ottla(f"ottla {kind} list")
+
+
 def separate_controller(context: Context) -> None:
     """Ottla's controller refuses a broker of Apache Kafka 3.6, whose directory stays usable. All nodes go back."""
     serve, _status = lines_of("stop-once")

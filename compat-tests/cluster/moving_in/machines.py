@@ -70,12 +70,17 @@ class Machine(Started):
         self.controller = f"127.0.0.1:{self.ports['CONTROLLER']}"
         self.file = self.directory / "server.properties"
 
-    def set_up(self, settings: dict[str, str], format_options: list[str]) -> None:
+    def configure(self, settings: dict[str, str], changes: dict[str, str | None] | None = None) -> None:
+        """Writes the file. A change to None leaves a key out."""
         names = ["PLAINTEXT", "SECURED"] * ("broker" in self.roles) + ["CONTROLLER"] * ("controller" in self.roles)
         listeners = ",".join(f"{name}://127.0.0.1:{self.ports[name]}" for name in names)
         own = {"process.roles": self.roles, "node.id": self.node, "log.dirs": self.data, "listeners": listeners}
-        self.add(f"{key}={value}" for key, value in (settings | own).items())
-        tools.run(self.java("kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", str(self.file), *format_options), "format")
+        self.file.write_text("")
+        self.add(f"{key}={value}" for key, value in {**settings, **own, **(changes or {})}.items() if value is not None)
+
+    def set_up(self, settings: dict[str, str], format_options: list[str], cluster_id: str = CLUSTER_ID) -> None:
+        self.configure(settings)
+        tools.run(self.java("kafka.tools.StorageTool", "format", f"--cluster-id={cluster_id}", "-c", str(self.file), *format_options), "format")
 
     def add(self, lines: Iterable[str]) -> None:
         with self.file.open("a") as file:
@@ -91,15 +96,15 @@ class Machine(Started):
     def ready(self) -> bool:
         return super().ready() if "broker" in self.roles else listens(f"//{self.controller}")
 
-    def run(self, line: str) -> subprocess.CompletedProcess[str]:
+    def run(self, line: str, stdin: str = f"{PASSWORD}\n") -> subprocess.CompletedProcess[str]:
         """A command of `ottla`, with the variables that the page asks for."""
         variables = {"OTTLA_BOOTSTRAP_SERVER": self.site.secured, "OTTLA_COMMAND_CONFIG": str(self.site.admin)}
-        return subprocess.run(self.site.words(line), cwd=self.directory, env=os.environ | variables, input=f"{PASSWORD}\n",
+        return subprocess.run(self.site.words(line), cwd=self.directory, env=os.environ | variables, input=stdin,
                               capture_output=True, text=True, timeout=PATIENCE_S, check=False)
 
-    def ottla(self, line: str) -> str:
+    def ottla(self, line: str, stdin: str = f"{PASSWORD}\n") -> str:
         """What such a command prints, which must succeed."""
-        done = self.run(line)
+        done = self.run(line, stdin)
         assert done.returncode == 0, f"`{line}` exited with {done.returncode}: {done.stdout[-1500:]} {done.stderr[-800:]}"
         return done.stdout
 
@@ -126,10 +131,13 @@ class Site:
         if is_dynamic:
             quorum = {"controller.quorum.bootstrap.servers": ",".join(one.controller for one in controllers)}
             options += ["--initial-controllers", ",".join(f"{one.node}@{one.controller}:{directory_id()}" for one in controllers)]
-        settings = SHARED | quorum | self.stores()
         for machine in self.machines:
             context.brokers.adopt(machine)
-            machine.set_up(settings, options)
+        self.begin(SHARED | quorum | self.stores(), options)
+
+    def begin(self, settings: dict[str, str], format_options: list[str]) -> None:
+        for machine in self.machines:
+            machine.set_up(settings, format_options)
         self.start(self.machines)
 
     def stores(self) -> dict[str, str]:
@@ -161,16 +169,17 @@ class Site:
                    "a healthy cluster", PATIENCE_S, pause_s=1, check=self.check_running)
 
     def check_running(self) -> None:
-        for machine in self.machines:
+        for machine in (one for one in self.machines if one.process):
             assert machine.process.poll() is None, f"node {machine.node} ended with {machine.process.returncode}:\n{machine.tail()}"
 
-    def stop(self) -> None:
-        """SIGTERM for all at once. Apache Kafka is killed if it hangs."""
-        for machine in self.machines:
+    def stop(self, machines: list[Machine] | None = None) -> None:
+        """SIGTERM for these or all at once. Apache Kafka is killed if it hangs."""
+        machines = self.machines if machines is None else machines
+        for machine in machines:
             machine.process.terminate()
-        for machine in self.machines:
+        for machine in machines:
             with contextlib.suppress(subprocess.TimeoutExpired):
-                machine.process.wait(PATIENCE_S if machine.serve else STOP_S)
+                machine.process.wait(STOP_S if machine.roles == "broker,controller" and not machine.serve else PATIENCE_S)
             assert not machine.serve or machine.process.returncode == 0, machine.tail()
             machine.kill()
 
@@ -178,9 +187,10 @@ class Site:
         """Runs the check on each node, and adds the lines that it prints to the settings."""
         [line] = lines_of("check-the-cluster")
         assert "no obstacle found" in self.brokers[0].ottla(line)
-        for machine in self.brokers:
+        for machine in self.machines:
             found = json.loads(machine.ottla(f"{line} --json"))
             assert found["way"] == way and f"release {self.release};" in found["cluster"], found
+            assert not any("whether Ottla starts" in line for line in found["not_checked"]), found
             machine.add(line for step in found["steps"] for line in step.splitlines()[1:])
         return found
 
