@@ -4,6 +4,7 @@
 //! deletion of a file after [`Fs::sync_dir`] of its directory. Nothing is buffered in the process.
 
 use std::io::{self, IoSlice, IoSliceMut};
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,6 +16,7 @@ pub mod crash;
 mod error;
 pub mod fault;
 mod file_system_sync;
+mod loaded;
 pub(crate) mod lock;
 pub(crate) mod open_files;
 pub mod os;
@@ -176,6 +178,25 @@ pub trait File: Send + Sync {
     /// Set the modification time, if the file system has one.
     fn set_modified(&self, _at: Timestamp) -> io::Result<()> {
         Ok(())
+    }
+    /// Note that a scan of batch headers has read these bytes from disk.
+    #[doc(hidden)]
+    fn note_loaded(&self, _bytes: Range<u64>) {}
+    /// Whether the latest such scans have loaded any of these bytes, which are about to be sent. They are in the page cache,
+    /// but only because of this reader. They and all before them are then forgotten.
+    #[doc(hidden)]
+    fn take_loaded(&self, _bytes: Range<u64>) -> bool {
+        false
+    }
+    /// Read an extended attribute into `value`, and return its length. Fails if the file has none that fits.
+    #[doc(hidden)]
+    fn read_attribute(&self, _name: &str, _value: &mut [u8]) -> io::Result<usize> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+    /// Set an extended attribute. A power failure may bring back its earlier value, even after [`Self::sync_data`].
+    #[doc(hidden)]
+    fn write_attribute(&self, _name: &str, _value: &[u8]) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
     }
     /// The file descriptor, for `sendfile`. `None` if this is not a file of the operating system.
     fn fd(&self) -> Option<BorrowedFd<'_>>;

@@ -49,6 +49,7 @@
 //! |---|---|
 //! | Which files can a power cut damage, and who repairs them? | `log/recovery.rs`, `log/inherited.rs` and `segment/index_check.rs` |
 //! | What if an index, a snapshot or the leader epochs are removed or old? | `log/recovery/aborted.rs`, `log/read/abort_check.rs` and `log/recovery/epochs.rs`; `tests/log/derived.rs` tries every file |
+//! | What do these checks cost if the files are not in the page cache? | `segment/batch_scan.rs` and `segment/index_stamp.rs`; `log/tests.rs` counts the reads |
 //! | Why does the journal bring back nothing that was removed? | `log/journal_mark.rs` |
 //! | Why is a transaction marker not counted as a record? | `segment/marker_index.rs` |
 //! | How does a start notice lost records? | `log_dir/log_manager/losses.rs` |

@@ -26,6 +26,7 @@ pub(crate) mod local_start;
 pub mod log_config;
 pub(crate) mod log_copy;
 pub(crate) mod log_dir_failure;
+mod older_batches;
 mod position_cache;
 mod producer_append;
 pub mod producer_state;
@@ -38,6 +39,8 @@ mod retention_cache;
 mod roll;
 mod shared_flush;
 pub(crate) mod split;
+#[cfg(test)]
+mod tests;
 pub(crate) mod truncate;
 pub(crate) mod unused_space;
 pub(crate) mod writeback;

@@ -21,6 +21,7 @@ use std::io;
 use std::sync::Arc;
 
 use ottla_protocol::ids::{Offset, Timestamp};
+use ottla_protocol::record::batch::HEADER_LEN;
 
 pub use copies::{Fetched, Replicas};
 pub use damage::{Damage, DamageKind};
@@ -31,6 +32,7 @@ use crate::error::ReadError;
 use crate::fs::{File, OpenMode};
 use crate::lock::lock;
 use crate::log_dir::log_manager::{LogManager, PartitionLog};
+use crate::segment::batch_scan::parse_marker;
 use crate::segment::{LOG_SUFFIX, file_name, segment_of_error};
 use walk::{Part, Walk};
 
@@ -62,7 +64,7 @@ pub fn scrub(log: &PartitionLog, from: Offset, max_bytes: u64) -> io::Result<Scr
         bytes: 0,
         suspect: walk.lacks_an_index.then_some(walk.segment.base()),
     };
-    let mut has_transactions = false;
+    let mut transactional = Vec::new();
     while scrubbed.suspect.is_none()
         && let Some(part) = walk.next()
     {
@@ -73,15 +75,19 @@ pub fn scrub(log: &PartitionLog, from: Offset, max_bytes: u64) -> io::Result<Scr
             break;
         };
         scrubbed.bytes += bytes.len() as u64;
-        has_transactions |= header.is_transactional();
+        if header.is_transactional() {
+            let body = bytes.get(HEADER_LEN..).filter(|_| header.is_control());
+            transactional.push((header, body.and_then(|body| parse_marker(&header, body))));
+        }
         if scrubbed.bytes >= max_bytes && (from..walk.end).contains(&header.last_offset()) {
             scrubbed.next = Some(header.next_offset());
             break;
         }
     }
-    if has_transactions && scrubbed.suspect.is_none() {
-        let (reader, offsets) = (log.reader(), from..scrubbed.next.unwrap_or(walk.end));
-        let checked = reader.check_aborted(&reader.segment_set(), offsets);
+    let set = log.reader().segment_set();
+    if scrubbed.suspect.is_none() && walk.is_current() {
+        let offsets = from..scrubbed.next.unwrap_or(walk.end);
+        let checked = log.reader().check_markers(&set, offsets, &transactional);
         scrubbed.suspect = checked.err().as_ref().and_then(segment_in);
     }
     Ok(scrubbed)

@@ -8,6 +8,7 @@
 
 pub(crate) mod batch_scan;
 mod index_check;
+mod index_stamp;
 pub(crate) mod lazy_file;
 mod marker_index;
 pub(crate) mod offset_index;
@@ -218,6 +219,7 @@ impl Segment {
         self.epoch_of_tail
             .get_or_init(|| last.map(|it| it.leader_epoch()));
         self.max_of_tail.get_or_init(|| max);
+        self.trust_indexes_from(self.offset_index.last()?.map_or(0, |it| it.position));
         self.publish(size, next);
         Ok(next)
     }

@@ -117,6 +117,7 @@ impl<'a> Output<'a> {
         let segment = self.segment;
         segment.offset_index.seal()?;
         segment.time_index.seal()?;
+        segment.stamp_indexes();
         if !aborted.is_empty() {
             let file = segment.txn_index.file();
             install(self.fs, self.dir, segment.base(), TXN_INDEX_SUFFIX, file)?;

@@ -51,6 +51,8 @@ struct Plan {
     short_reads: AtomicUsize,
     /// Number of calls that may have waited for a disk read.
     waits: AtomicU64,
+    /// Number of bytes that these calls have asked for.
+    awaited_bytes: AtomicU64,
 }
 
 impl FaultFs {
@@ -70,6 +72,7 @@ impl FaultFs {
                 cached: AtomicU64::new(u64::MAX),
                 short_reads: AtomicUsize::new(0),
                 waits: AtomicU64::new(0),
+                awaited_bytes: AtomicU64::new(0),
             }),
         }
     }
@@ -118,6 +121,12 @@ impl FaultFs {
     /// Number of calls so far that may have waited for a disk read: opening files, and reading their metadata or data.
     pub fn waits(&self) -> u64 {
         self.plan.waits.load(Ordering::SeqCst)
+    }
+
+    /// Number of bytes that the reads among [`Self::waits`] have asked for.
+    #[doc(hidden)]
+    pub fn awaited_bytes(&self) -> u64 {
+        self.plan.awaited_bytes.load(Ordering::SeqCst)
     }
 
     /// Unblock the calls blocked by [`Self::hold`].
@@ -309,6 +318,7 @@ struct FaultFile {
 impl File for FaultFile {
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
         self.plan.waits.fetch_add(1, Ordering::SeqCst);
+        (self.plan.awaited_bytes).fetch_add(buf.len() as u64, Ordering::SeqCst);
         self.inner.read_at(buf, at)
     }
 
@@ -366,6 +376,14 @@ impl File for FaultFile {
     fn reserve(&self, at: u64, len: u64) -> io::Result<()> {
         self.plan.check(&self.path)?;
         self.inner.reserve(at, len)
+    }
+
+    fn read_attribute(&self, name: &str, value: &mut [u8]) -> io::Result<usize> {
+        self.inner.read_attribute(name, value)
+    }
+
+    fn write_attribute(&self, name: &str, value: &[u8]) -> io::Result<()> {
+        self.inner.write_attribute(name, value)
     }
 
     fn fd(&self) -> Option<BorrowedFd<'_>> {

@@ -5,6 +5,7 @@
 
 use std::fs;
 use std::io::{self, IoSlice, IoSliceMut, Read};
+use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -14,12 +15,13 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use nix::sys::time::TimeSpec;
 use ottla_protocol::ids::Timestamp;
-use rustix::fs::{AtFlags, CWD};
+use rustix::fs::{AtFlags, CWD, XattrFlags, fgetxattr, fsetxattr};
 use rustix::io::Errno;
 
 use super::FILE_MODE;
 use super::cached_read;
 use super::error::at_path;
+use super::loaded::Loaded;
 use super::open_files::making_room;
 use super::{Entry, EntryKind, File, Fs, LockError, LockGuard, OpenMode, Stat, WholeFs, lock};
 use crate::lock::lock;
@@ -222,6 +224,7 @@ fn wrap(file: fs::File, path: Option<&Path>) -> Arc<dyn File> {
         without_nowait: OnceLock::new(),
         has_unsynced_writes: AtomicBool::new(false),
         unreported: Mutex::default(),
+        loaded: Loaded::default(),
     })
 }
 
@@ -265,6 +268,7 @@ struct OsFile {
     has_unsynced_writes: AtomicBool,
     /// The error of [`File::sync_to_close`], which holds this lock while it syncs. The kernel reports a failed write once.
     unreported: Mutex<Option<io::Error>>,
+    loaded: Loaded,
 }
 
 impl OsFile {
@@ -376,6 +380,22 @@ impl File for OsFile {
         platform::current().reserve(&self.file, at, len)
     }
 
+    fn note_loaded(&self, bytes: Range<u64>) {
+        self.loaded.note(bytes);
+    }
+
+    fn take_loaded(&self, bytes: Range<u64>) -> bool {
+        self.loaded.take(bytes)
+    }
+
+    fn read_attribute(&self, name: &str, value: &mut [u8]) -> io::Result<usize> {
+        Ok(fgetxattr(&self.file, name, value)?)
+    }
+
+    fn write_attribute(&self, name: &str, value: &[u8]) -> io::Result<()> {
+        Ok(fsetxattr(&self.file, name, value, XattrFlags::empty())?)
+    }
+
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         Some(self.file.as_fd())
     }
@@ -421,6 +441,7 @@ mod tests {
             without_nowait: OnceLock::new(),
             has_unsynced_writes: AtomicBool::new(true),
             unreported: Mutex::default(),
+            loaded: Loaded::default(),
         };
         file.sync_to_close();
         file.file = tempfile::tempfile().unwrap();

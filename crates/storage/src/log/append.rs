@@ -82,9 +82,14 @@ impl Log {
     ) -> Result<AppendInfo, AppendError> {
         self.check_online()?;
         let marker = parse_marker_of(batch);
-        if let Verdict::Duplicate(known) =
-            validate(&self.producers, batch.header(), marker.as_ref(), origin)?
+        let mut verdict = validate(&self.producers, batch.header(), marker.as_ref(), origin);
+        if matches!(verdict, Err(AppendError::OutOfOrderSequence { .. }))
+            && self.producers.may_lack_original_of(batch.header())
         {
+            self.recall_older_batches()?;
+            verdict = validate(&self.producers, batch.header(), marker.as_ref(), origin);
+        }
+        if let Verdict::Duplicate(known) = verdict? {
             return Ok(self.duplicate(batch, &known));
         }
         self.assign_offsets(batch, epoch, origin)?;

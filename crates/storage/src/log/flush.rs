@@ -383,6 +383,7 @@ impl Log {
         self.disk.epochs_version += u64::from(std::mem::take(&mut self.disk.has_trimmed_epochs));
         self.active.offset_index.write_out()?;
         self.active.time_index.write_out()?;
+        self.active.stamp_indexes();
         if self.snapshots.last() != Some(&self.end) {
             self.save_snapshot()?;
         }

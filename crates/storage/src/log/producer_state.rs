@@ -158,6 +158,8 @@ pub struct ProducerState {
     end: Offset,
     /// The offset of the snapshot that it comes from, or the start of the log.
     restored_at: Offset,
+    /// It has only the last batch of each producer from before that offset.
+    lacks_older_batches: bool,
 }
 
 impl ProducerState {
@@ -178,6 +180,7 @@ impl ProducerState {
         now: Timestamp,
     ) -> Self {
         let mut state = Self::starting_at(at);
+        state.lacks_older_batches = !entries.is_empty();
         for (id, entry) in entries {
             if let Some(first) = entry.txn_first_offset {
                 state.ongoing.insert(first, id);
@@ -279,8 +282,27 @@ impl ProducerState {
         self.apply_marker(id, header, marker?)
     }
 
+    /// Whether this may be a retry of a batch that [`Self::add_older_batches`] would add.
+    pub(crate) fn may_lack_original_of(&self, header: &BatchHeader) -> bool {
+        if !self.lacks_older_batches {
+            return false;
+        }
+        let Some(entry) = self.get(header.producer_id()) else {
+            return false;
+        };
+        let is_later = |first: &BatchMetadata| {
+            // Sequences wrap around, so the shorter distance counts.
+            let distance = (first.first_sequence().0).wrapping_sub(header.base_sequence().0);
+            distance & i32::MAX < i32::MAX / 2
+        };
+        header.producer_epoch() == entry.epoch
+            && entry.batches.len() < BATCHES_RETAINED
+            && entry.batches.first().is_some_and(is_later)
+    }
+
     /// Add batches from before the snapshot from which the state was restored, in offset order.
     pub(crate) fn add_older_batches(&mut self, older: &[BatchHeader]) {
+        self.lacks_older_batches = false;
         for header in older.iter().rev() {
             let Some(entry) = self.producers.get_mut(&header.producer_id()) else {
                 continue;

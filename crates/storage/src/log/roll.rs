@@ -25,8 +25,11 @@ impl Log {
         self.roll_for(self.end, now)
     }
 
-    /// Whether appending `batch` would roll the segment, and might wait for the disk to do so.
+    /// Whether appending `batch` might wait for the disk: to roll the segment, or to find the original of a retry.
     pub fn may_sync_for(&mut self, batch: &ValidBatch, now: Timestamp) -> bool {
+        if self.producers.may_lack_original_of(batch.header()) {
+            return true;
+        }
         if !self.config.compact && !self.is_first_segment_unsynced() {
             return false;
         }
@@ -104,6 +107,7 @@ impl Log {
             self.reserved = u64::MAX;
         }
         self.seal_active().map_err(|error| self.io_error(error))?;
+        self.active.stamp_indexes();
         self.sync_before_roll()?;
         let next = match self.create_segment(base) {
             Ok(next) => next,

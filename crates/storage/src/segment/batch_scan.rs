@@ -1,6 +1,9 @@
 //! Scans the batches of a segment file sequentially with a bounded buffer. Recovery checks the CRC of every batch;
 //! other callers only read the headers.
 //!
+//! From the page cache, headers are read one by one, which copies little. From the disk that would cost a round trip for
+//! each batch, so a scan that misses the page cache goes on in large reads.
+//!
 //! A message of format v0 or v1 counts as a batch. A compressed one, a wrapper, appears to start at its last offset
 //! unless it is decompressed ([`FoundBatch::exact`]). That is enough to find it, to index it and to end a read at it.
 
@@ -19,6 +22,12 @@ const CHUNK: usize = 1 << 20;
 /// Number of bytes read at once if only headers are needed and batches are small, so that one read returns several
 /// headers.
 const HEADER_CHUNK: usize = 4 << 10;
+/// A scan reads this many headers one by one in any case. Most scans are lookups that end there.
+const FEW_BATCHES: u64 = 3;
+/// Reading through a batch of this size takes a network volume as long as a round trip for the next header.
+const LARGE_BATCH: u64 = 128 << 10;
+/// A scan reads ahead at most this many times the bytes that it has passed, so that a short one wastes little.
+const GROWTH: u64 = 4;
 /// Maximum size of a control batch that is decoded. Control batches are tiny.
 const MAX_CONTROL: usize = 64 << 10;
 /// The formats that Apache Kafka would introduce next.
@@ -60,18 +69,40 @@ impl FoundBatch {
     }
 }
 
+/// What the caller of a scan needs of each batch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Need {
+    Header,
+    /// The header now, and the rest from the page cache afterwards.
+    HeaderFirst,
+    Whole,
+}
+
+/// Whether a scan of headers reads through the batches between them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReadThrough {
+    /// Not until it misses the page cache.
+    AfterMiss,
+    Yes,
+    No,
+}
+
 /// Iterates over the batches of a file.
 pub(crate) struct BatchScan<'a> {
     file: &'a dyn File,
     source: Source,
+    from: u64,
     next: u64,
     end: u64,
+    /// Number of batches so far.
+    batches: u64,
     /// Minimum base offset of the next batch.
     next_offset: Offset,
     buffer: Vec<u8>,
     /// Position of the buffer in the file.
     buffer_at: u64,
-    headers_only: bool,
+    need: Need,
+    read_through: ReadThrough,
     /// Number of bytes to read for the next header.
     read_ahead: usize,
 }
@@ -79,24 +110,32 @@ pub(crate) struct BatchScan<'a> {
 impl<'a> BatchScan<'a> {
     /// Scan from position `from` to `end`, reading only the headers.
     pub(crate) fn headers(file: &'a dyn File, from: u64, end: u64) -> Self {
-        Self::new(file, from, end, true)
+        Self::new(file, from, end, Need::Header)
+    }
+
+    /// As [`Self::headers`], for batches that are about to be sent. Those that are not in the page cache are loaded.
+    pub(crate) fn before_sending(file: &'a dyn File, from: u64, end: u64) -> Self {
+        Self::new(file, from, end, Need::HeaderFirst)
     }
 
     /// Scan from position `from` to `end`, reading whole batches.
     pub(crate) fn whole(file: &'a dyn File, from: u64, end: u64) -> Self {
-        Self::new(file, from, end, false)
+        Self::new(file, from, end, Need::Whole)
     }
 
-    fn new(file: &'a dyn File, from: u64, end: u64, headers_only: bool) -> Self {
+    fn new(file: &'a dyn File, from: u64, end: u64, need: Need) -> Self {
         Self {
             file,
             source: Source::Disk,
+            from,
             next: from,
             end,
+            batches: 0,
             next_offset: Offset(0),
             buffer: Vec::new(),
             buffer_at: from,
-            headers_only,
+            need,
+            read_through: ReadThrough::AfterMiss,
             read_ahead: HEADER_LEN,
         }
     }
@@ -116,6 +155,11 @@ impl<'a> BatchScan<'a> {
     /// Position of the next batch.
     pub(crate) fn position(&self) -> u64 {
         self.next
+    }
+
+    /// Whether it has missed the page cache, and loads the batches that it passes.
+    pub(crate) fn is_loading(&self) -> bool {
+        self.read_through == ReadThrough::Yes
     }
 
     /// The next batch, or `None` at the end and if the following data is not a whole, valid batch.
@@ -139,6 +183,7 @@ impl<'a> BatchScan<'a> {
             }
         }
         self.next = batch.end();
+        self.batches += 1;
         self.next_offset = header.next_offset();
         // Read ahead only if this batch is so small that the read is likely to return several headers.
         let many = batch.size < HEADER_CHUNK as u64 / 4;
@@ -176,20 +221,67 @@ impl<'a> BatchScan<'a> {
     fn bytes(&mut self, at: u64, len: usize) -> io::Result<&[u8]> {
         let held = self.buffer_at + self.buffer.len() as u64;
         if at < self.buffer_at || at + len as u64 > held {
-            let ahead = if self.headers_only {
-                self.read_ahead
-            } else {
-                CHUNK
-            };
-            let want = (ahead.max(len) as u64).min(self.end.saturating_sub(at)) as usize;
-            self.buffer.resize(want, 0);
-            let read = read_up_to_via(self.source, self.file, &mut self.buffer, at)?;
-            self.buffer.truncate(read);
-            self.buffer_at = at;
+            self.fill(at, len)?;
         }
         let start = (at - self.buffer_at) as usize;
         let stop = self.buffer.len().min(start + len);
         Ok(self.buffer.get(start..stop).unwrap_or_default())
+    }
+
+    /// Read at least `len` bytes at position `at` into the buffer, as far as the file has them.
+    fn fill(&mut self, at: u64, len: usize) -> io::Result<()> {
+        if self.need == Need::Whole {
+            return self.read(self.source, at, CHUNK.max(len));
+        }
+        let least = self.read_ahead.max(len);
+        let window = self.window();
+        if window > least && self.read_through == ReadThrough::AfterMiss {
+            // A file without a descriptor may be in a remote tier, which has its own read-ahead.
+            let is_local = self.file.fd().is_some();
+            if is_local && self.read(Source::PageCache, at, least).is_ok() {
+                return Ok(());
+            }
+            self.read_through = if is_local && self.file.tells_cached() {
+                ReadThrough::Yes
+            } else {
+                ReadThrough::No
+            };
+        }
+        if window > least && self.is_loading() {
+            if self.read(Source::Disk, at, window).is_ok() {
+                self.file.note_loaded(at..at + self.buffer.len() as u64);
+                return Ok(());
+            }
+            // A bad sector between two headers must not end the scan.
+            self.read_through = ReadThrough::No;
+        }
+        self.read(self.source, at, least)
+    }
+
+    /// Number of bytes worth reading at once if the next header is not in the page cache.
+    fn window(&self) -> usize {
+        let passed = self.next - self.from;
+        if self.source == Source::PageCache {
+            0
+        } else if self.need == Need::HeaderFirst {
+            CHUNK
+        } else if self.batches < FEW_BATCHES || passed > self.batches * LARGE_BATCH {
+            0
+        } else {
+            (passed * GROWTH).min(CHUNK as u64) as usize
+        }
+    }
+
+    fn read(&mut self, source: Source, at: u64, len: usize) -> io::Result<()> {
+        let len = (len as u64).min(self.end.saturating_sub(at)) as usize;
+        if len > self.buffer.capacity() {
+            self.buffer = vec![0; len];
+        }
+        self.buffer.resize(len, 0);
+        self.buffer_at = at;
+        let read = read_up_to_via(source, self.file, &mut self.buffer, at);
+        self.buffer.truncate(*read.as_ref().unwrap_or(&0));
+        read.map(drop)
     }
 }
 

@@ -3,6 +3,7 @@
 //! An index that was removed, emptied or replaced by an older copy looks like a sound one. Consumers would get aborted
 //! records, and compaction would keep them in place of committed ones. Only the batch headers tell, and reading all of
 //! them would make a start slow. So they are read where the log is used, and on to the end of the transactions there.
+//! For a consumer, that loads the batches which it is about to get, so the disk is read only once.
 //!
 //! A wrong index makes the read fail, and marks its segment. `scrub` then derives the index from the batches.
 
@@ -69,6 +70,15 @@ struct Stretch {
 /// A batch of a transaction, with its marker if it has one.
 type TxnBatch = (BatchHeader, Option<EndTxnMarker>);
 
+/// For whom batches are compared, which decides how they are read.
+#[derive(Clone, Copy)]
+enum Purpose<'a> {
+    Consumer,
+    Compaction,
+    /// The scrubber has read these batches, and will come to the later markers by itself.
+    Scrub(&'a [TxnBatch]),
+}
+
 impl Stretch {
     /// Whether the outcome of all its transactions below `offset` is confirmed. Nothing from `end` on needs a check.
     fn confirms(&self, offset: Offset, end: Offset) -> bool {
@@ -133,11 +143,30 @@ impl LogReader {
         set: &SegmentSet,
         offsets: Range<Offset>,
     ) -> Result<(), ReadError> {
-        self.compare(set, offsets, Source::Disk)?
+        self.compare(set, offsets, Source::Disk, Purpose::Compaction)?
     }
 
-    /// As [`Self::check_aborted`] for a consumer. In a log that shows no sign of transactions, only the first read of
-    /// each segment looks for them. If the markers cannot be read, the indexes are all that is known of them.
+    /// Return an error unless the transaction indexes of `set` agree with the markers at these offsets. `batches` are all
+    /// batches of transactions there, so only those that follow the end of a segment are read.
+    pub(crate) fn check_markers(
+        &self,
+        set: &SegmentSet,
+        offsets: Range<Offset>,
+        batches: &[TxnBatch],
+    ) -> Result<(), ReadError> {
+        if batches.is_empty() && !self.has_transactions.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        self.compare(set, offsets.clone(), Source::Disk, Purpose::Scrub(batches))??;
+        // A restart or a repair may come before the next segment, and forget which transactions are open.
+        if set.from(offsets.end)[0].base() == offsets.end {
+            self.check_aborted(set, offsets)?;
+        }
+        Ok(())
+    }
+
+    /// As [`Self::check_aborted`] for a consumer. In a log that shows no sign of transactions, only the first reads of
+    /// each segment look for them. If the markers cannot be read, the indexes are all that is known of them.
     pub(super) fn check_aborted_for_read(
         &self,
         set: &SegmentSet,
@@ -148,9 +177,11 @@ impl LogReader {
             return Ok(());
         }
         let last = &set.from(offsets.end.plus(-1))[0];
-        if self.has_transactions.load(Ordering::Relaxed) || !last.was_probed_for_transactions() {
-            let _unless_damaged = self.compare(set, offsets, source)?;
-            last.set_probed_for_transactions();
+        if self.has_transactions.load(Ordering::Relaxed) || last.probed_batches() < STEP_BATCHES {
+            let compared = self.compare(set, offsets, source, Purpose::Consumer)?;
+            if compared.is_err() {
+                last.add_probed_batches(STEP_BATCHES);
+            }
         }
         Ok(())
     }
@@ -161,6 +192,7 @@ impl LogReader {
         set: &SegmentSet,
         offsets: Range<Offset>,
         source: Source,
+        purpose: Purpose<'_>,
     ) -> Result<Result<(), ReadError>, ReadError> {
         let check = &self.abort_check;
         let from = offsets.start.max(set.first().base());
@@ -177,8 +209,12 @@ impl LogReader {
             let reaches = |it: &Stretch| (it.offsets.start..=it.offsets.end).contains(&from);
             let candidates = (0..stretches.len()).filter(|at| reaches(&stretches[*at]));
             let best = candidates.max_by_key(|at| stretches[*at].offsets.end);
+            let is_done = |known: &Stretch| match purpose {
+                Purpose::Scrub(_) => known.offsets.end >= offsets.end.min(end),
+                Purpose::Consumer | Purpose::Compaction => known.confirms(offsets.end, end),
+            };
             let mut stretch = match best.map(|at| &stretches[at]) {
-                Some(known) if known.confirms(offsets.end, end) => return Ok(Ok(())),
+                Some(known) if is_done(known) => return Ok(Ok(())),
                 Some(known) => known.clone(),
                 None if from >= end => return Ok(Ok(())),
                 None => Stretch {
@@ -187,7 +223,13 @@ impl LogReader {
                 },
             };
             source.needs_disk()?;
-            let (batches, until) = match transactional_batches(set, stretch.offsets.end..end) {
+            let rest = stretch.offsets.end..end;
+            let read = match purpose {
+                Purpose::Consumer => transactional_batches(set, rest, offsets.end),
+                Purpose::Compaction => transactional_batches(set, rest, from),
+                Purpose::Scrub(batches) => Ok(among(batches, rest.start..offsets.end.min(end))),
+            };
+            let (batches, until) = match read {
                 Err(ReadError::Io(error)) if !is_damage(&error) => return Err(error.into()),
                 Err(damage) => return Ok(Err(damage)),
                 Ok(read) => read,
@@ -221,10 +263,23 @@ fn is_damage(error: &std::io::Error) -> bool {
     is_disk_error(error) || error.kind() == std::io::ErrorKind::NotFound
 }
 
-/// The batches of transactions among the first ones at these offsets, and the offset up to which all were looked at.
+/// The batches at these offsets, and the end of the offsets.
+fn among(batches: &[TxnBatch], offsets: Range<Offset>) -> (Vec<TxnBatch>, Offset) {
+    let is_among = |(header, _): &&TxnBatch| {
+        header.last_offset() >= offsets.start && header.base_offset() < offsets.end
+    };
+    (
+        batches.iter().filter(is_among).copied().collect(),
+        offsets.end,
+    )
+}
+
+/// The batches of transactions among the first ones at these offsets, and the offset up to which all were looked at. The
+/// batches below `sent_below` are about to be sent.
 fn transactional_batches(
     set: &SegmentSet,
     offsets: Range<Offset>,
+    sent_below: Offset,
 ) -> Result<(Vec<TxnBatch>, Offset), ReadError> {
     let segments = set.from(offsets.start);
     let (segment, size) = (&segments[0], segments[0].size());
@@ -234,16 +289,25 @@ fn transactional_batches(
         return Ok((batches, until));
     };
     let file = segment.log.get()?;
-    let mut scan = BatchScan::headers(&*file, first.position, size.into());
-    let mut next = offsets.start;
-    for _ in 0..STEP_BATCHES {
+    let is_sent = offsets.start < sent_below;
+    let mut scan = if is_sent {
+        BatchScan::before_sending(&*file, first.position, size.into())
+    } else {
+        BatchScan::headers(&*file, first.position, size.into())
+    };
+    let (mut next, mut count) = (offsets.start, 0);
+    // The consumer does not wait for the disk to read what it has not asked for.
+    while count < STEP_BATCHES && !(is_sent && next >= sent_below && scan.is_loading()) {
         let batch = match scan.next()? {
             Some(batch) if batch.header.base_offset() < until => batch,
             None if scan.position() < u64::from(size) => {
                 let what = "no valid batch where one is expected";
                 return Err(segment.corrupt(scan.position(), what));
             }
-            _ => return Ok((batches, until)),
+            _ => {
+                (next, count) = (until, STEP_BATCHES);
+                break;
+            }
         };
         if batch.header.is_transactional() {
             let marker = scan.marker(&batch)?;
@@ -254,7 +318,11 @@ fn transactional_batches(
             }
             batches.push((batch.header, marker));
         }
-        next = batch.header.next_offset();
+        (next, count) = (batch.header.next_offset(), count + 1);
+    }
+    // Other readers skip the check of a probed segment, unless the log has transactions.
+    if batches.is_empty() {
+        segment.add_probed_batches(count);
     }
     Ok((batches, next.min(until)))
 }

@@ -34,7 +34,7 @@ impl LogSlice {
         for (index, range) in self.ranges.iter().enumerate() {
             let end = range.position + u64::from(range.len);
             let mut scan =
-                BatchScan::headers(&*range.file, range.position, end).reading_via(source);
+                BatchScan::before_sending(&*range.file, range.position, end).reading_via(source);
             while let Some(batch) = scan.next()? {
                 let batch = batch.exact(&*range.file, source)?;
                 if !found.is_empty() && batch.header.base_offset() >= below {

@@ -65,10 +65,11 @@ impl LogReader {
             if segment.base() >= below {
                 break;
             }
-            segment.check_indexes()?;
+            segment.check_max_timestamp()?;
             if segment.max_timestamp()?.timestamp < at {
                 continue;
             }
+            segment.check_indexes_briefly()?;
             if let Some(found) = first_in_segment(segment, at, start)? {
                 return Ok((found.offset < below).then_some(found));
             }
@@ -95,17 +96,21 @@ impl LogReader {
                 if segment.base() >= below {
                     break;
                 }
-                segment.check_indexes()?;
+                segment.check_max_timestamp()?;
+                if segment.end(Source::Disk)?.1 > below {
+                    segment.check_indexes_briefly()?;
+                }
                 let max = segment.max_timestamp_below(below)?;
                 if max > latest.map_or(Timestamp::NONE, |(_, max)| max) {
                     latest = Some((segment, max));
                 }
             }
-            let found = latest.map(|(segment, max)| first_in_segment(segment, max, start));
-            Ok(found
-                .transpose()?
-                .flatten()
-                .filter(|found| found.offset < below))
+            let Some((segment, _)) = latest else {
+                return Ok(None);
+            };
+            segment.check_indexes_briefly()?;
+            let found = first_in_segment(segment, segment.max_timestamp_below(below)?, start)?;
+            Ok(found.filter(|found| found.offset < below))
         })
     }
 
@@ -163,15 +168,17 @@ impl LogReader {
     fn latest(&self, set: &SegmentSet, below: Offset) -> Result<Option<TimestampMatch>, ReadError> {
         let mut latest: Option<(&Arc<Segment>, Timestamp)> = None;
         for segment in set.from(self.log_start_offset()) {
-            segment.check_indexes()?;
+            segment.check_max_timestamp()?;
             let max = segment.max_timestamp()?.timestamp;
             if latest.is_none_or(|(_, largest)| max > largest) {
                 latest = Some((segment, max));
             }
         }
-        let Some((segment, max)) = latest else {
+        let Some((segment, _)) = latest else {
             return Ok(None);
         };
+        segment.check_indexes_briefly()?;
+        let max = segment.max_timestamp()?.timestamp;
         if max == Timestamp::NONE {
             // Kafka gives the first record then, unless its format is too old for timestamps.
             let first = segment.find(segment.base(), segment.size(), Source::Disk)?;

@@ -18,6 +18,9 @@ use crate::segment::Segment;
 use crate::segment::batch_scan::BatchScan;
 use crate::segment::transaction_index::{AbortedTxn, ENTRY_SIZE};
 
+/// The smallest block that a disk writes as a whole.
+const SECTOR: usize = 512;
+
 impl Loading<'_> {
     /// Rebuild the transaction indexes that are damaged or may be missing, in a log that ends at `end`.
     pub(super) fn mend_transaction_indexes(
@@ -131,18 +134,18 @@ fn plausible_entries(segment: &Segment, end: Offset) -> Result<(Vec<AbortedTxn>,
     })?;
     let mut is_whole = segment.txn_index.file().len()? == (entries.len() * ENTRY_SIZE) as u64;
     // An entry that spans two blocks of the disk may have zeros at only one of its ends.
-    let may_be_torn = |txn: &&AbortedTxn| {
-        [
+    let may_be_torn = |(slot, txn): &(usize, &AbortedTxn)| {
+        let fields = [
             txn.producer_id.0,
             txn.first_offset.0,
             txn.last_stable_offset.0,
-        ]
-        .contains(&0)
+        ];
+        slot * ENTRY_SIZE % SECTOR + ENTRY_SIZE > SECTOR && fields.contains(&0)
     };
-    let mut doubtful = entries.iter().filter(may_be_torn);
+    let mut doubtful = entries.iter().enumerate().filter(may_be_torn);
     // If the markers cannot be read, the index is all that is known of them.
     while is_whole
-        && let Some(txn) = doubtful.next()
+        && let Some((_, txn)) = doubtful.next()
         && let Some(is_there) = unless_damaged(segment, has_marker(segment, txn))?
     {
         is_whole = is_there;

@@ -6,10 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_protocol::ids::{Offset, ProducerId, Timestamp};
-use ottla_protocol::record::BatchHeader;
 
+use super::Loading;
 use super::files::Files;
-use super::{Loading, unless_damaged};
 use crate::error::ReadError;
 use crate::fs::{Fs, Source, is_no_space, remove_if_exists};
 use crate::log::log_config::LogConfig;
@@ -115,7 +114,6 @@ impl Rebuild<'_> {
         now: Timestamp,
     ) -> Result<(ProducerState, u64), ReadError> {
         let mut state = self.restore(snapshots, usable, now)?;
-        self.recall_older_batches(&mut state)?;
         let reindex_from = self.reindex_from.map(|from| from.max(state.end()));
         if let Some(from) = reindex_from {
             for segment in self.segments {
@@ -166,7 +164,6 @@ impl Rebuild<'_> {
             ProducerState::restore(base, entries, self.config.producer_id_expiration_ms, now);
         if state.end() < base || !state.reconcile(&saved) {
             *state = saved;
-            self.recall_older_batches(state)?;
         }
         Ok(())
     }
@@ -199,65 +196,6 @@ impl Rebuild<'_> {
         let start = self.segments.first().map_or(Offset(0), |s| s.base());
         Ok(ProducerState::starting_at(start))
     }
-}
-
-/// Number of index entries before a snapshot from which the log is scanned for batches that a producer may retry. The
-/// scan reads about once for each entry, regardless of the batch size, and there may be ten thousand logs.
-const RECALL_ENTRIES: u32 = 64;
-/// If segments have fewer entries, at least this many segments are scanned, and more until `RECALL_BATCHES` batches
-/// were found: segments may be so small that each contains only one of the five batches.
-const RECALL_SEGMENTS: usize = 4;
-const RECALL_BATCHES: usize = 64;
-
-impl Rebuild<'_> {
-    /// Add the older batches of each producer. A snapshot contains only the last one, but a producer may have up to
-    /// five batches in flight when the broker stops, and retry all of them. They are read from the log shortly before
-    /// the snapshot.
-    fn recall_older_batches(&self, state: &mut ProducerState) -> Result<(), ReadError> {
-        if state.producers().len() == 0 {
-            return Ok(());
-        }
-        let below = self.segments.partition_point(|s| s.base() < state.end());
-        let mut seen = 0;
-        let newest_first = self.segments[..below].iter().rev().take(RECALL_BATCHES);
-        for (count, segment) in newest_first.enumerate() {
-            if count >= RECALL_SEGMENTS && seen >= RECALL_BATCHES {
-                break;
-            }
-            let read = last_producer_batches(segment, state.end());
-            let Some((from, batches)) = unless_damaged(segment, read)? else {
-                break;
-            };
-            state.add_older_batches(&batches);
-            seen += batches.len();
-            if from > 0 {
-                break;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// The position in a segment that is `RECALL_ENTRIES` before the offset `until`, and the headers of idempotent producers'
-/// batches between the two.
-fn last_producer_batches(
-    segment: &Segment,
-    until: Offset,
-) -> Result<(u32, Vec<BatchHeader>), ReadError> {
-    let at_end = segment.find(until, segment.size(), Source::Disk)?;
-    let end = at_end.map_or(u64::from(segment.size()), |batch| batch.position);
-    // Positions in a segment fit in 31 bits.
-    let index = &segment.offset_index;
-    let from = index.position_before(end as u32, RECALL_ENTRIES)?;
-    let file = segment.log.get()?;
-    let mut scan = BatchScan::headers(&*file, from.into(), end);
-    let mut headers = Vec::new();
-    while let Some(batch) = scan.next()? {
-        if batch.header.producer_id() != ProducerId::NONE && !batch.header.is_control() {
-            headers.push(batch.header);
-        }
-    }
-    Ok((from, headers))
 }
 
 /// Apply the batches of a segment that are not included in the state yet, up to offset `end`.

@@ -128,6 +128,7 @@ impl Loading<'_> {
             indexer.finish(segment)?;
             segment.offset_index.seal()?;
             segment.time_index.seal()?;
+            segment.stamp_indexes();
         }
         self.recovered.segments_scanned += 1;
         self.recovered.bytes_scanned += size - from;
@@ -189,7 +190,11 @@ impl Loading<'_> {
             Some(last) => segment.find(last.offset, segment.size(), Source::Disk)?,
             None => None,
         };
-        let from = from.map_or(0, |batch| batch.position);
+        // If the timestamps do not ascend, the last entry can be anywhere.
+        let stamp = unless_damaged(segment, segment.read_stamp())?;
+        let stamped = stamp.map_or(0, |stamp| until.min(stamp.position().into()));
+        let from = from.map_or(0, |batch| batch.position).max(stamped);
+        segment.trust_indexes_from(from as u32);
         let file = segment.log.get()?;
         let mut scan = BatchScan::headers(&*file, from, until).not_below(segment.base());
         let mut last_entry_at = from;
@@ -361,6 +366,7 @@ pub(crate) fn rebuild_indexes(segment: &Segment, interval: u32) -> Result<(), Re
     segment.offset_index.seal()?;
     segment.time_index.seal()?;
     segment.trust_indexes();
+    segment.stamp_indexes();
     Ok(())
 }
 
