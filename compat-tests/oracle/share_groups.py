@@ -117,6 +117,14 @@ class Fetcher:
         if answer and answer["error_code"] == 0 and body["share_session_epoch"] == self.epoch:
             self.epoch += 1
 
+    def ask(self, api: schema.Api, batches: tuple[tuple[int, int, int], ...], **fields: Any) -> dict[str, Any]:
+        """The answer for partition 0, which is not recorded."""
+        answer = self.recorder.connection.call(api, self.version, {
+            "group_id": self.group, "member_id": MEMBER, "share_session_epoch": self.epoch, "topics": self.topics(0, batches), **fields})
+        session.ok(api.name, answer["error_code"], answer["error_message"])
+        self.epoch += 1
+        return answer["responses"][0]["partitions"][0]
+
     def fetch(self, what: str, *batches: tuple[int, int, int], partition: int = 0, **change: Any) -> None:
         """Asks for records of a partition; `batches` acknowledge earlier ones: first offset, last offset, and how."""
         self.send(what, schema.SHARE_FETCH, self.topics(partition, batches), **{**LIMITS, **change})
@@ -185,6 +193,26 @@ def offsets_of(recorder: Recorder, what: str, group: str, name: str) -> None:
         for which, topics in {"named": [{"topic_name": name, "partitions": [0, 1]}], "twice": [{"topic_name": name, "partitions": [0, 0]}],
                               "unknown": [{"topic_name": recorder.name("unknown"), "partitions": [0]}], "all": None, "none": []}.items():
             recorder.call(f"{what}, {which}", schema.DESCRIBE_SHARE_GROUP_OFFSETS, version, {"groups": [{"group_id": group, "topics": topics}]})
+
+
+def share_redeliveries(recorder: Recorder) -> None:
+    """The portions in which released records come back, until their deliveries are used up."""
+    for what, batch_size, accepted in (("together", 500, 0), ("in two batches", 6, 0), ("after some are accepted", 500, 3)):
+        name = recorder.create(f"released-{batch_size}-{accepted}")
+        find_group(recorder, name)
+        from_the_beginning(recorder, name)
+        for _ in range(4):
+            session.produce(recorder.connection, name, batch([b"v"] * 3, timestamp=recorder.now_ms))
+        joined(recorder, name, name)
+        one, portions, left = Fetcher(recorder, name, name, 1), [], 5 * 12 - 4 * accepted
+        while left > 0:
+            answer = one.ask(schema.SHARE_FETCH, (), **{**LIMITS, "max_wait_ms": 5 * UNTIL_RECORDS_MS, "batch_size": batch_size})
+            offsets = [at for found in answer["acquired_records"] for at in range(found["first_offset"], found["last_offset"] + 1)]
+            assert offsets, f"{left} deliveries are missing after {portions}"
+            one.ask(schema.SHARE_ACKNOWLEDGE, tuple((at, at, ACCEPT if at < accepted else RELEASE) for at in offsets))
+            portions.append(offsets)
+            left -= len(offsets)
+        recorder.keep(f"portions, {what}", {"offsets": str(portions)})
 
 
 def share_offsets(recorder: Recorder) -> None:
@@ -261,4 +289,4 @@ def share_state(recorder: Recorder) -> None:
     look("deleted")
 
 
-SCRIPTS = [share_members, share_deliveries, share_offsets, share_state]
+SCRIPTS = [share_members, share_deliveries, share_redeliveries, share_offsets, share_state]

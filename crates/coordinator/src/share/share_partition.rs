@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use super::dead_letters::{Cause, DeadLetters};
 use super::in_flight::{InFlight, Record, Settled};
+use super::in_flight_batches::InFlightBatches;
 
 mod acknowledgement;
 mod acquisition;
@@ -28,6 +29,7 @@ mod acquisition_locks;
 mod archiving;
 mod delivery_count_limit;
 mod stored_state;
+mod throttle;
 
 pub use acknowledgement::{AcknowledgeError, AcknowledgeType, Acknowledgement};
 pub use acquisition::{Acquire, AcquireMode, Acquired, AcquiredRecords, FetchRange, FetchedBatch};
@@ -62,6 +64,7 @@ impl ShareLimits {
 #[derive(Debug)]
 pub struct SharePartition {
     records: InFlight,
+    batches: InFlightBatches,
     state_epoch: i32,
     /// Changes for the next write.
     queued: Vec<StateBatch>,
@@ -87,6 +90,7 @@ impl SharePartition {
     /// with the disk's cache, and others will have their offsets.
     pub fn new(stored: &StoredState, log_end: i64) -> Self {
         let mut records = InFlight::new(stored.start_offset.min(log_end).max(0));
+        let mut batches = InFlightBatches::default();
         for batch in &stored.batches {
             let first = batch.first_offset.max(records.end());
             let end = batch.last_offset.saturating_add(1).min(log_end);
@@ -94,12 +98,14 @@ impl SharePartition {
                 let between = Record::settled(Settled::Available, 0);
                 records.set(records.end(), first, &between);
                 records.set(first, end, &Record::settled(batch.state, batch.deliveries));
+                batches.insert(first, end);
             }
         }
         records.trim();
         let (start, end) = (records.start(), records.end());
         let mut partition = Self {
             records,
+            batches,
             state_epoch: stored.state_epoch,
             queued: Vec::new(),
             writing: None,

@@ -1,8 +1,10 @@
 //! Which records a member acquires.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::throttle::Throttle;
 use super::{ShareLimits, SharePartition};
 use crate::share::in_flight::{Lock, Record, State};
 
@@ -113,11 +115,12 @@ impl SharePartition {
             until,
         };
         let mut acquired = Acquired::default();
-        let mut budget = Budget {
-            left: request.max_records,
-            is_exact: request.mode == AcquireMode::RecordLimit,
-            restricted: None,
-        };
+        let is_exact = request.mode == AcquireMode::RecordLimit;
+        // The in-flight batch of the last acquired record, and the last one that this request has begun.
+        let mut in_flight = 0..0;
+        let mut begun = None;
+        let mut throttle = None;
+        self.batches.advance(self.records.start());
         let mut at = from.max(self.records.start());
         'batches: for (index, batch) in batches.iter().enumerate() {
             let end = batch.last.saturating_add(1);
@@ -133,7 +136,7 @@ impl SharePartition {
             }
             let mut starts_batch = true;
             while at < end {
-                let found = self.acquirable(at, end, limits, budget.is_exact);
+                let found = self.acquirable(at, end, limits, is_exact);
                 let Some((to, deliveries)) = found else {
                     break 'batches;
                 };
@@ -141,13 +144,33 @@ impl SharePartition {
                     at = to;
                     continue;
                 };
-                if !budget.restrict(deliveries, self.run_len(at), limits, acquired.count) {
+                if !in_flight.contains(&at) {
+                    if throttle.is_some() {
+                        break 'batches;
+                    }
+                    in_flight = match self.batches.containing(at) {
+                        Some(known) => known,
+                        None => self.add_in_flight(at..end, &mut begun, request),
+                    };
+                    // New records have not failed, and need no search.
+                    if at < self.records.end() {
+                        throttle = Throttle::of(&in_flight, &self.records, limits);
+                    }
+                    if throttle.is_some() && acquired.count > 0 {
+                        break 'batches;
+                    }
+                }
+                let mut allowed = in_flight.end - at;
+                if let Some(throttle) = &mut throttle {
+                    allowed = allowed.min(throttle.allowed(deliveries, acquired.count, limits));
+                }
+                if is_exact {
+                    allowed = allowed.min(request.max_records - acquired.count);
+                }
+                if allowed <= 0 {
                     break 'batches;
                 }
-                let to = match budget.is_exact {
-                    true => to.min(at.saturating_add(budget.left)),
-                    false => to,
-                };
+                let to = to.min(at + allowed);
                 let deliveries = deliveries.saturating_add(1);
                 let state = State::Acquired(lock.clone());
                 self.records.set(at, to, &Record { state, deliveries });
@@ -160,14 +183,13 @@ impl SharePartition {
                 if acquired.batches.last() != Some(&index) {
                     acquired.batches.push(index);
                 }
-                budget.left -= to - at;
                 at = to;
                 starts_batch = false;
-                if budget.is_exact && budget.left <= 0 {
+                if is_exact && acquired.count >= request.max_records {
                     break 'batches;
                 }
             }
-            if budget.left <= 0 {
+            if acquired.count >= request.max_records {
                 break;
             }
         }
@@ -203,9 +225,23 @@ impl SharePartition {
         }
     }
 
-    /// Number of records from `at` on that have the same state.
-    fn run_len(&self, at: i64) -> i64 {
-        self.records.at(at).map_or(0, |(to, _)| to - at)
+    /// The in-flight batch for records that are in none yet. They extend the one that the request has `begun`, unless
+    /// that is long enough or another one lies in between.
+    fn add_in_flight(
+        &mut self,
+        new: Range<i64>,
+        begun: &mut Option<i64>,
+        request: &Acquire,
+    ) -> Range<i64> {
+        let extended = begun
+            .filter(|first| {
+                request.mode == AcquireMode::RecordLimit || new.start - first < request.batch_size
+            })
+            .map(|first| self.batches.insert(first, new.end))
+            .filter(|extended| extended.contains(&new.start));
+        let batch = extended.unwrap_or_else(|| self.batches.insert(new.start, new.end));
+        *begun = Some(batch.start);
+        batch
     }
 
     /// Mark the records from `from` to `to` as done with, unless a member holds their locks.
@@ -233,41 +269,5 @@ impl Acquired {
             return;
         }
         self.records.push(found);
-    }
-}
-
-/// How many more records a member may acquire.
-#[derive(Debug)]
-struct Budget {
-    left: i64,
-    /// If false, the last batch is acquired as a whole.
-    is_exact: bool,
-    /// Set if only records with this many deliveries are acquired.
-    restricted: Option<i16>,
-}
-
-impl Budget {
-    /// Deliver records that have failed several times in ever smaller groups, and alone for the last time, so that one
-    /// bad record does not use up the deliveries of the others. False if they have to wait for the next request.
-    fn restrict(&mut self, deliveries: i16, len: i64, limits: &ShareLimits, acquired: i64) -> bool {
-        let restricted_from = ((limits.deliveries + 1) / 2).max(2);
-        if let Some(restricted) = self.restricted {
-            return deliveries == restricted;
-        }
-        if deliveries < restricted_from {
-            return true;
-        }
-        if acquired > 0 {
-            return false;
-        }
-        let is_last = limits.deliveries > 2 && deliveries >= limits.deliveries - 1;
-        let few = match is_last {
-            true => 1,
-            false => (len >> (deliveries - restricted_from + 1).min(62)).max(1),
-        };
-        self.left = self.left.min(few);
-        self.is_exact = true;
-        self.restricted = Some(deliveries);
-        true
     }
 }

@@ -2,6 +2,7 @@ use super::*;
 use crate::share::in_flight::State;
 
 mod simulation;
+mod throttle;
 
 const LIMITS: ShareLimits = ShareLimits {
     deliveries: 5,
