@@ -105,7 +105,7 @@ messages! {
         member_epoch: i32 [0+],
         /// Previous member epoch, which a delayed or retried request may still carry.
         previous_member_epoch: i32 [0+],
-        /// 0 stable, 1 unrevoked tasks, 2 unreleased tasks.
+        /// 1 stable, 2 unrevoked tasks, 3 unreleased tasks.
         state: i8 [0+],
         /// Active tasks assigned to the member.
         active_tasks: Vec<CurrentTaskIds> [0+],

@@ -129,7 +129,7 @@ impl Member {
         StreamsGroupCurrentMemberAssignmentValue {
             member_epoch: self.epoch,
             previous_member_epoch: self.previous_epoch,
-            state: self.state.code(),
+            state: self.state.streams_code(),
             active_tasks: tasks::active_to_record(&assigned.active),
             standby_tasks: tasks::to_current_record(&assigned.standby),
             warmup_tasks: tasks::to_current_record(&assigned.warmup),
@@ -144,7 +144,6 @@ impl Member {
         let epoch = value.member_epoch;
         self.epoch = epoch;
         self.previous_epoch = value.previous_member_epoch;
-        self.state = MemberState::from_code(value.state);
         self.assigned = CurrentTasks {
             active: tasks::active_from_record(&value.active_tasks, epoch),
             standby: tasks::from_current_record(&value.standby_tasks),
@@ -155,6 +154,8 @@ impl Member {
             standby: tasks::from_current_record(&value.standby_tasks_pending_revocation),
             warmup: tasks::from_current_record(&value.warmup_tasks_pending_revocation),
         };
+        let has_to_revoke = !self.pending_revocation.is_empty();
+        self.state = MemberState::from_streams_code(value.state, has_to_revoke);
     }
 
     /// Whether an update of the member changes what the assignment depends on. Only this counts for a static member
