@@ -66,7 +66,7 @@ use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use ottla_protocol::messages::{HeartbeatResponse, OffsetDeleteResponse};
 
 use self::assignor::Assignor;
-use self::classic::ClassicGroup;
+use self::classic::{ClassicGroup, MemberProtocols};
 use self::config::{DynamicConfigs, GroupConfig};
 use self::kind::{Group, ModernType};
 use self::membership::check_group_id;
@@ -95,6 +95,8 @@ pub struct GroupShard {
     /// The group of the current request or timeout, for log lines; empty if there are several.
     current: String,
     modern_causes: ModernCauses,
+    /// The protocols of the members of each group whose downgrade is being appended.
+    downgraded_protocols: HashMap<Arc<str>, MemberProtocols>,
 }
 
 impl GroupShard {
@@ -125,6 +127,7 @@ impl GroupShard {
             offsets: Offsets::default(),
             current: String::new(),
             modern_causes: ModernCauses::default(),
+            downgraded_protocols: HashMap::new(),
         }
     }
 

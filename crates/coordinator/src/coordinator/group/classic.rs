@@ -4,6 +4,7 @@
 //! holds only the result of each rebalance, one record per generation. Joining members, parked requests and deadlines
 //! are not persisted; clients re-establish them after a restart.
 
+mod downgrade;
 mod footprint;
 mod group;
 mod group_footprint;
@@ -21,6 +22,7 @@ mod topic_names;
 mod topic_watch;
 mod upgrade;
 
+pub(super) use downgrade::MemberProtocols;
 pub(super) use group::ClassicGroup;
 pub(super) use join::error_response as join_error_response;
 pub(super) use session_timeout::check_session_timeout;

@@ -21,5 +21,6 @@ mod subscription;
 mod target_assignment;
 mod upgrade;
 
+pub(super) use downgrade::Downgrading;
 pub(super) use group::ConsumerGroup;
 pub(super) use heartbeat::check;

@@ -52,11 +52,15 @@ impl Subscription {
     }
 }
 
-/// Only the topics of a subscription; `None` if they are malformed. As in Kafka, the fields after the topics are not
-/// validated.
+/// Only the topics of a subscription; `None` if it is malformed, so that no offsets expire on account of it. As in Kafka,
+/// only the fields of version 0 are validated.
 pub fn subscribed_topics(mut metadata: &[u8]) -> Option<BTreeSet<String>> {
-    version(&mut metadata)?;
-    Some(array(&mut metadata, string)?.into_iter().collect())
+    let input = &mut metadata;
+    version(input)?;
+    let is_null = i32::from_be_bytes(*input.first_chunk()?) < 0;
+    let topics = array(input, string).filter(|_| !is_null)?;
+    bytes(input)?;
+    Some(topics.into_iter().collect())
 }
 
 /// The version of a subscription, which is also used for the assignment.
@@ -145,7 +149,7 @@ mod tests {
         let metadata = b"\x00\x03\x00\x00\x00\x02\x00\x01b\x00\x01a\xff\xff\xff\xff";
         let topics = subscribed_topics(metadata).unwrap();
         assert_eq!(topics, BTreeSet::from(["a".to_owned(), "b".to_owned()]));
-        assert!(subscribed_topics(b"\0\0\0\0\0\0").unwrap().is_empty());
+        assert_eq!(subscribed_topics(&[0; 10]), Some(BTreeSet::new()));
     }
 
     #[test]
@@ -155,6 +159,8 @@ mod tests {
             b"\0",
             b"\xff\xff\0\0\0\0",
             b"\0\0\x7f\xff\xff\xff",
+            b"\0\0\0\0\0\0",
+            b"\0\0\xff\xff\xff\xff\xff\xff\xff\xff",
             b"\0\0\0\0\0\x01\xff\xff",
             b"\0\0\0\0\0\x01\0\x01\xff",
         ] {

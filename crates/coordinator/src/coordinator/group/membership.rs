@@ -17,7 +17,7 @@ use ottla_protocol::messages::{
 
 use super::GroupShard;
 use super::classic::{self, ClassicGroup};
-use super::consumer::{self, ConsumerGroup};
+use super::consumer::{self, ConsumerGroup, Downgrading};
 use super::heartbeat_error::HeartbeatError;
 use super::kind::Group;
 use super::message::{AfterAppend, DeferredResponse, Downgrade, Origin, Upgrade};
@@ -169,33 +169,38 @@ impl GroupShard {
 
     /// How to continue after removing a consumer: if the records downgrade the group, its members have to rebalance.
     fn after_removal(
-        &self,
+        &mut self,
         id: &str,
         records: &[GroupRecord],
         response: Option<DeferredResponse>,
     ) -> AfterAppend {
         let is_downgrade =
             (records.iter()).any(|record| matches!(record, GroupRecord::GroupMetadata(_, Some(_))));
-        match (is_downgrade, response) {
-            (true, response) => self.begin_downgrade(id, true, response),
-            (false, Some((reply_to, response))) => AfterAppend::Reply(reply_to, response),
-            (false, None) => AfterAppend::Nothing,
+        if is_downgrade && let Some(Group::Consumer(group)) = self.groups.get(id) {
+            let downgrading = group.downgrading(true);
+            return self.begin_downgrade(id, downgrading, response);
+        }
+        match response {
+            Some((reply_to, response)) => AfterAppend::Reply(reply_to, response),
+            None => AfterAppend::Nothing,
         }
     }
 
     fn begin_downgrade(
-        &self,
+        &mut self,
         id: &str,
-        rebalance: bool,
+        downgrading: Downgrading,
         response: Option<DeferredResponse>,
     ) -> AfterAppend {
         let stale_timers = match self.groups.get(id) {
             Some(Group::Consumer(group)) => group.timer_keys(),
             _ => Vec::new(),
         };
+        self.downgraded_protocols
+            .insert(id.into(), downgrading.protocols);
         AfterAppend::Downgraded(Box::new(Downgrade {
             group: id.into(),
-            rebalance,
+            rebalance: downgrading.rebalance,
             stale_timers,
             response,
         }))
@@ -203,6 +208,7 @@ impl GroupShard {
 
     /// The records of a downgrade were appended; if the append failed, the group is unchanged.
     pub(super) fn downgraded(&mut self, downgrade: Downgrade, outcome: Result<(), ResponseError>) {
+        let protocols = self.downgraded_protocols.remove(&downgrade.group);
         if outcome.is_ok() {
             for key in &downgrade.stale_timers {
                 self.shard.timers.cancel(key);
@@ -212,6 +218,7 @@ impl GroupShard {
                     group = &*downgrade.group,
                     "downgraded consumer group to a classic group"
                 );
+                group.restore_protocols(protocols.unwrap_or_default());
                 group.handle_loaded(shard);
                 if downgrade.rebalance {
                     group.rebalance_because(shard, DOWNGRADED);
@@ -258,7 +265,7 @@ impl GroupShard {
         };
         let response = (reply_to, Box::new(joined.response.into()));
         let then = match joined.downgrade {
-            Some(rebalance) => self.begin_downgrade(id, rebalance, Some(response)),
+            Some(downgrading) => self.begin_downgrade(id, downgrading, Some(response)),
             None => AfterAppend::Reply(response.0, response.1),
         };
         self.shard.append(joined.records, then);

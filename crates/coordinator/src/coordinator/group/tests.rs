@@ -12,6 +12,7 @@ mod expiration;
 mod harness;
 mod limits;
 mod migration;
+mod migration_assignors;
 mod migration_simulation;
 mod mixed_client;
 mod offsets;

@@ -44,6 +44,8 @@ pub(in crate::coordinator::group) struct ClassicGroup {
     pub(super) pending_syncs: BTreeSet<Arc<str>>,
     /// The topics that the members subscribe to; `None` if unknown.
     pub(super) subscribed_topics: Option<TopicNames>,
+    /// Whether the generation is the epoch of a consumer group, in which each member used its own first protocol.
+    pub(super) is_downgraded: bool,
     /// Set by a downgrade without a rebalance.
     pub(super) topic_watch: Option<TopicWatch>,
 }
@@ -72,6 +74,7 @@ impl ClassicGroup {
             pending_bytes: 0,
             pending_syncs: BTreeSet::new(),
             subscribed_topics: None,
+            is_downgraded: false,
             topic_watch: None,
         }
     }
@@ -157,6 +160,7 @@ impl ClassicGroup {
             .filter_map(|member| Some((member.instance_id.clone()?, member.id.clone())))
             .collect::<BTreeMap<_, _>>();
         self.subscribed_topics = self.compute_subscribed_topics();
+        self.is_downgraded = self.awaits_rebalance();
     }
 
     /// Set the timers of a group that was loaded from the log.

@@ -158,6 +158,7 @@ impl ClassicGroup {
         }
         self.generation = self.generation.wrapping_add(1).max(0);
         self.protocol = self.select_protocol();
+        self.is_downgraded = false;
         self.subscribed_topics = self.compute_subscribed_topics();
         self.pending_syncs.clear();
         if self.members.is_empty() {

@@ -62,15 +62,17 @@ impl ClassicGroup {
         if request.generation_id != self.generation {
             return Err(ResponseError::IllegalGeneration);
         }
+        let has_other_protocol = differs(request.protocol_name.as_ref(), self.protocol.as_ref());
         if differs(request.protocol_type.as_ref(), self.protocol_type.as_ref())
-            || differs(request.protocol_name.as_ref(), self.protocol.as_ref())
+            || (has_other_protocol && !self.is_downgraded)
         {
             return Err(ResponseError::InconsistentGroupProtocol);
         }
-        match self.state.is_preparing() {
-            true => Err(ResponseError::RebalanceInProgress),
-            false => Ok(()),
+        // A member that has joined before the downgrade learns the group's protocol when it rejoins.
+        if has_other_protocol || self.state.is_preparing() {
+            return Err(ResponseError::RebalanceInProgress);
         }
+        Ok(())
     }
 
     /// Store the generation with the leader's assignment; members that the leader left out get an empty one.

@@ -25,7 +25,8 @@ impl ClassicGroup {
         self.members.contains_key(id)
     }
 
-    /// The members as records, each with all the protocols it supports.
+    /// The members as records, each with all the protocols it supports. The subscription is that of a member's first
+    /// protocol: during a rebalance, it may lack the one that the group has chosen so far (KAFKA-21467).
     pub(in crate::coordinator::group) fn member_records(
         &self,
     ) -> impl Iterator<Item = (MemberMetadata, Vec<ClassicProtocol>)> {
@@ -35,8 +36,7 @@ impl ClassicGroup {
                 metadata: Blob((*protocol.metadata).into()),
             });
             let first = member.protocols.first().map(|protocol| &*protocol.name);
-            let protocol = self.protocol.as_deref().or(first).unwrap_or_default();
-            let record = member.to_record(protocol, &member.assignment);
+            let record = member.to_record(first.unwrap_or_default(), &member.assignment);
             (record, protocols.collect())
         })
     }

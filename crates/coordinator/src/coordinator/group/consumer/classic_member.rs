@@ -14,7 +14,7 @@ use ottla_protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
 
-use super::downgrade::by_name;
+use super::downgrade::{Downgrading, by_name};
 use super::draft::Draft;
 use super::group::ConsumerGroup;
 use super::member::Member;
@@ -42,8 +42,8 @@ pub(in crate::coordinator::group) struct ClassicJoin {
     /// To be appended before the response is sent.
     pub(in crate::coordinator::group) records: Vec<GroupRecord>,
     pub(in crate::coordinator::group) response: JoinGroupResponse,
-    /// `Some` if the records downgrade the group to a classic one; true if it then has to rebalance.
-    pub(in crate::coordinator::group) downgrade: Option<bool>,
+    /// `Some` if the records downgrade the group to a classic one.
+    pub(in crate::coordinator::group) downgrade: Option<Downgrading>,
 }
 
 impl ConsumerGroup {
@@ -103,15 +103,13 @@ impl ConsumerGroup {
             .with_protocol_type(Some(text(PROTOCOL_TYPE)))
             .with_protocol_name(protocol)
             .with_member_id(text(&id));
+        // A member that is not yet reconciled with its target can only reach it in another generation.
+        let rebalance =
+            has_changed || draft.group.needs_assignment() || !draft.group.is_reconciled();
         Ok(ClassicJoin {
             records: draft.records,
             response,
-            // A member that is not yet reconciled with its target can only reach it in another generation.
-            downgrade: is_downgrade.then(|| {
-                has_changed
-                    || draft.group.epoch > draft.group.target_epoch
-                    || !draft.group.is_reconciled()
-            }),
+            downgrade: is_downgrade.then(|| draft.group.downgrading(rebalance)),
         })
     }
 
@@ -144,12 +142,17 @@ impl ConsumerGroup {
             return Err(ResponseError::IllegalGeneration);
         }
         let classic = member.classic.as_ref();
-        let protocol = classic.and_then(|classic| classic.supported_protocols.first());
-        let protocol = protocol.ok_or(ResponseError::UnknownMemberId)?;
-        let differs =
-            |sent: Option<&str>, expected: &str| sent.is_some_and(|sent| *sent != *expected);
-        if differs(request.protocol_type.as_deref(), PROTOCOL_TYPE)
-            || differs(request.protocol_name.as_deref(), &protocol.name)
+        // If it has joined just before the upgrade, it names the protocol of the classic group, which need not be its first.
+        let mut protocols = classic
+            .into_iter()
+            .flat_map(|classic| &classic.supported_protocols);
+        let named = request.protocol_name.as_deref();
+        let protocol = protocols.find(|protocol| named.is_none_or(|name| name == protocol.name));
+        let protocol = protocol.ok_or(ResponseError::InconsistentGroupProtocol)?;
+        if request
+            .protocol_type
+            .as_deref()
+            .is_some_and(|sent| sent != PROTOCOL_TYPE)
         {
             return Err(ResponseError::InconsistentGroupProtocol);
         }
@@ -285,7 +288,11 @@ fn updated_member(
     let mut updated = member.clone();
     let instance_id = optional(request.group_instance_id.as_deref());
     updated.instance_id = instance_id.or(updated.instance_id);
-    updated.rack_id = optional(subscription.rack_id.as_deref()).or(updated.rack_id);
+    let rack_id = subscription
+        .rack_id
+        .as_deref()
+        .filter(|rack| !rack.is_empty());
+    updated.rack_id = optional(rack_id).or(updated.rack_id);
     updated.topics = (subscription.topics.iter())
         .map(|name| Arc::from(&**name))
         .collect();

@@ -15,7 +15,7 @@ use crate::coordinator::group::tally::Tally;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct MemberCounts {
     pub(super) topics: SubscribedTopics,
-    /// Their regular expressions, also the empty one.
+    /// The regular expressions that they subscribe to.
     pub(super) regexes: Tally<Arc<str>>,
     /// The assignors that they prefer.
     pub(super) assignors: Tally<Arc<str>>,
@@ -45,7 +45,7 @@ impl MemberCounts {
                 self.protocols.subtract(name);
             }
         }
-        let by_regex = (self.regexes).replace(before.regex.as_ref(), after.regex.as_ref());
+        let by_regex = (self.regexes).replace(before.subscribed_regex(), after.subscribed_regex());
         self.topics.replace(&before.topics, &after.topics) || by_regex
     }
 }
@@ -82,7 +82,8 @@ mod recount {
             self.recount_members();
             let (counts, members) = (&self.specific.counts, || self.members.values());
             (counts.topics).assert_counts(members().flat_map(|it| &it.topics));
-            (counts.regexes).assert_counts(members().filter_map(|it| it.regex.clone()));
+            (counts.regexes)
+                .assert_counts(members().filter_map(|it| it.subscribed_regex().cloned()));
             (counts.assignors).assert_counts(members().filter_map(|it| it.server_assignor.clone()));
             (counts.protocols).assert_counts(members().flat_map(protocols).cloned());
             let classic = members().filter(|it| it.classic.is_some());

@@ -94,8 +94,10 @@ impl CurrentAssignmentBuilder<'_> {
                 current.intersection(target).copied().collect(),
             );
             add(&mut revoked, current.difference(target).copied().collect());
-            let (owned, free): (BTreeSet<i32>, BTreeSet<i32>) =
-                (target.difference(current)).partition(|index| (self.has_owner)(*topic, **index));
+            // It need not wait for what it has just revoked itself (KAFKA-19449).
+            let released = member.pending_revocation.get(topic).unwrap_or(&none);
+            let (owned, free): (BTreeSet<i32>, BTreeSet<i32>) = (target.difference(current))
+                .partition(|index| (self.has_owner)(*topic, **index) && !released.contains(*index));
             unreleased |= !owned.is_empty();
             add(&mut added, free);
         }
@@ -107,7 +109,11 @@ impl CurrentAssignmentBuilder<'_> {
                 ..with_epoch(member, epoch)
             };
         }
+        let mut member = with_epoch(member, self.target_epoch);
         for (topic, partitions) in added {
+            for index in &partitions {
+                member.assignment_epochs.remove(&(topic, *index));
+            }
             assigned.entry(topic).or_default().extend(partitions);
         }
         Member {
@@ -117,7 +123,7 @@ impl CurrentAssignmentBuilder<'_> {
             },
             assigned,
             pending_revocation: Assignment::new(),
-            ..with_epoch(member, self.target_epoch)
+            ..member
         }
     }
 }

@@ -6,6 +6,7 @@ use super::group::ConsumerGroup;
 use super::member::Member;
 use crate::computation;
 use crate::coordinator::group::assignor::Assignment;
+use crate::coordinator::group::classic::MemberProtocols;
 use crate::coordinator::group::consumer_protocol::{
     self, PROTOCOL_TYPE, TopicIndexes, subscription_version,
 };
@@ -15,7 +16,27 @@ use crate::coordinator::group::records::{
 use crate::coordinator::group::shard_state::ShardState;
 use crate::coordinator::group::topics::Topics;
 
+/// What a downgrade passes on besides its records.
+#[derive(Debug)]
+pub(in crate::coordinator::group) struct Downgrading {
+    /// Whether the members have to rejoin.
+    pub(in crate::coordinator::group) rebalance: bool,
+    /// All protocols of each classic member. The record of a classic group has only the chosen one.
+    pub(in crate::coordinator::group) protocols: MemberProtocols,
+}
+
 impl ConsumerGroup {
+    pub(in crate::coordinator::group) fn downgrading(&self, rebalance: bool) -> Downgrading {
+        let protocols = self.members.values().filter_map(|member| {
+            let classic = member.classic.as_ref()?;
+            Some((member.id.clone(), classic.supported_protocols.clone()))
+        });
+        Downgrading {
+            rebalance,
+            protocols: protocols.collect(),
+        }
+    }
+
     /// The records that downgrade the group to a classic one without the members `leaving`
     /// (`validateOnlineDowngradeWithFencedMembers`, `ClassicGroup.fromConsumerGroup`); `None` if a downgrade is not
     /// possible.

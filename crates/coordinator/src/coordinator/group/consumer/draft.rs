@@ -204,7 +204,7 @@ impl Draft {
     pub(super) fn remove_unused_regexes(&mut self) {
         let used = &self.group.specific.counts.regexes;
         let unused: Vec<Arc<str>> = (self.group.specific.regexes.keys())
-            .filter(|regex| regex.is_empty() || used.get(*regex) == 0)
+            .filter(|regex| used.get(*regex) == 0)
             .cloned()
             .collect();
         for regex in unused {

@@ -307,6 +307,11 @@ impl ConsumerGroup {
             self.key(),
             None,
         ));
+        // Apache Kafka 4.0 wrote this record. If it outlived the other tombstones, every load would bring the group back.
+        records.push(GroupRecord::ConsumerGroupPartitionMetadata(
+            self.key(),
+            None,
+        ));
         records.push(GroupRecord::ConsumerGroupMetadata(self.key(), None));
         records
     }

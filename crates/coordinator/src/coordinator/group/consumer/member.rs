@@ -76,6 +76,11 @@ impl ModernMember for Member {
 }
 
 impl Member {
+    /// The regular expression that it subscribes to. librdkafka sends an empty one for none, and Apache Kafka stores one.
+    pub(super) fn subscribed_regex(&self) -> Option<&Arc<str>> {
+        self.regex.as_ref().filter(|regex| !regex.is_empty())
+    }
+
     /// The member's identity and subscription as a record.
     pub(super) fn metadata_record(&self) -> ConsumerGroupMemberMetadataValue {
         let optional = |value: &Option<Arc<str>>| value.as_deref().map(str::to_owned);

@@ -9,7 +9,6 @@
 //! Kafka also uses the permissions of members that do not subscribe to the expression.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use ottla_protocol::ids::TopicId;
 
@@ -73,7 +72,7 @@ impl ConsumerGroup {
             let age_ms = shard.now.wall.0.saturating_sub(resolved.timestamp);
             resolved.version != version || (access.is_some() && age_ms > REFRESH_INTERVAL_MS)
         };
-        let due = self.subscribed_regexes().filter(|regex| {
+        let due = self.specific.counts.regexes.keys().filter(|regex| {
             (access.is_none() || sender.regex.as_ref() == Some(*regex))
                 && self.specific.regexes.get(*regex).is_none_or(is_stale)
         });
@@ -94,11 +93,5 @@ impl ConsumerGroup {
         let mut draft = Draft::new(self);
         draft.resolve_regexes(shard, due);
         draft.records
-    }
-
-    /// The regular expressions that members subscribe to.
-    fn subscribed_regexes(&self) -> impl Iterator<Item = &Arc<str>> {
-        let regexes = self.specific.counts.regexes.keys();
-        regexes.filter(|regex| !regex.is_empty())
     }
 }

@@ -14,6 +14,7 @@ use crate::coordinator::group::classic::ClassicGroup;
 use crate::coordinator::group::consumer_protocol::{Subscription, TopicIndexes, decode_assignment};
 use crate::coordinator::group::heartbeat_error::{HeartbeatError, reject};
 use crate::coordinator::group::member_state::MemberState;
+use crate::coordinator::group::modern_group::INITIAL_EPOCH;
 use crate::coordinator::group::records::{
     ClassicMemberMetadata, ClassicProtocol, ConsumerGroupTargetAssignmentMemberValue, GroupRecord,
     MemberMetadata, TargetTopicPartitions,
@@ -22,6 +23,8 @@ use crate::coordinator::group::shard_state::ShardState;
 use crate::coordinator::group::topics::Topics;
 
 type Partitions = BTreeSet<(TopicId, i32)>;
+
+const CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default assignor before re-attempting the upgrade";
 
 impl ConsumerGroup {
     /// The upgraded group with the records that create it. Every member gets the generation as its epoch, and keeps the
@@ -38,22 +41,29 @@ impl ConsumerGroup {
         for (record, protocols) in classic.member_records() {
             members.push(member(id, record, protocols, epoch, &*shard.topics)?);
         }
-        let assigned: Partitions = (members.iter())
+        let mut assigned = Partitions::new();
+        let all_distinct = (members.iter())
             .flat_map(|member| &member.assigned)
             .flat_map(|(topic, indexes)| indexes.iter().map(|index| (*topic, *index)))
-            .collect();
-        withhold_owned_partitions(&mut members, &assigned);
+            .all(|partition| assigned.insert(partition));
+        if !all_distinct {
+            // Apache Kafka cannot load a consumer group in which a partition has two owners.
+            return upgrade_error(id, CUSTOM_ASSIGNOR);
+        }
+        withhold_owned_partitions(&mut members, assigned.clone());
         for member in &members {
             let key = draft.group.member_key(&member.id);
             let value = member.metadata_record();
             draft.push(GroupRecord::ConsumerGroupMemberMetadata(key, Some(value)));
         }
         let hash = draft.group.compute_metadata_hash(&*shard.topics);
-        // A topic may have grown since the leader's assignment, or a member may have left. Without the hash, the group
+        // A topic may have grown since the leader's assignment, or members may have changed. Without the hash, the group
         // gets a new assignment even if the upgrade only replaces a static member.
-        let is_complete = draft.group.is_covered_by(&assigned, &*shard.topics);
+        let is_complete =
+            !classic.is_rebalancing() && draft.group.is_covered_by(&assigned, &*shard.topics);
         let hash = if is_complete { hash } else { 0 };
-        draft.push(draft.group.epoch_record(epoch, hash));
+        // The generation is 0 during the first rebalance, and a member with that epoch would not have joined.
+        draft.push(draft.group.epoch_record(epoch.max(INITIAL_EPOCH), hash));
         for member in &members {
             let key = draft.group.member_key(&member.id);
             let value = ConsumerGroupTargetAssignmentMemberValue {
@@ -120,17 +130,17 @@ fn member(
     };
     if has_user_data {
         // A custom assignor keeps state in the user data, which would be lost.
-        return upgrade_error(
-            group,
-            "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default assignor before re-attempting the upgrade",
-        );
+        return upgrade_error(group, CUSTOM_ASSIGNOR);
     }
     let assigned = by_id(assigned, topics);
     let owned = by_id(subscription.owned, topics);
     Ok(Member {
         id: record.member_id.into(),
         instance_id: record.group_instance_id.map(Arc::from),
-        rack_id: subscription.rack_id.map(Arc::from),
+        rack_id: subscription
+            .rack_id
+            .filter(|rack| !rack.is_empty())
+            .map(Arc::from),
         client_id: record.client_id.into(),
         client_host: record.client_host.into(),
         topics: subscription
@@ -167,11 +177,11 @@ fn by_id(named: Vec<TopicIndexes>, topics: &dyn Topics) -> Assignment {
 /// A cooperative consumer may not know yet that the generation revokes partitions from it. Partitions that it reported
 /// as owned, and that no member was assigned, are therefore held back until it has revoked them.
 /// `ConsumerGroup.fromClassicGroup` only considers the assignments; the simulation with cooperative consumers shows
-/// that partitions then get two owners.
-fn withhold_owned_partitions(members: &mut [Member], assigned: &Partitions) {
+/// that partitions then get two owners. If several members report a partition, the first one counts as its owner.
+fn withhold_owned_partitions(members: &mut [Member], mut taken: Partitions) {
     for member in members {
         member.pending_revocation.retain(|topic, indexes| {
-            indexes.retain(|index| !assigned.contains(&(*topic, *index)));
+            indexes.retain(|index| taken.insert((*topic, *index)));
             !indexes.is_empty()
         });
         if !member.pending_revocation.is_empty() {

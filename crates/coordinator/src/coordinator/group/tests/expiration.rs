@@ -1,7 +1,12 @@
 //! Expiration of committed offsets (KIP-211).
 
+use super::consumer_client::{Client, heartbeat_until_stable, state};
 use super::harness::*;
 use crate::coordinator::group::config::GroupConfig;
+use crate::coordinator::group::message::AfterAppend;
+use crate::coordinator::group::records::{
+    ConsumerGroupKey, ConsumerGroupPartitionMetadataValue, GroupRecord,
+};
 
 const HOUR: u64 = 3_600_000;
 
@@ -97,4 +102,59 @@ fn empty_group_without_offsets_is_deleted() {
     h.leave(&[(&ids[0], None)]);
     h.sleep(60_000);
     assert_eq!(h.state(), "Dead");
+}
+
+/// librdkafka sends an empty regular expression with its topics, and Java's consumer when it gives one up.
+#[test]
+fn offsets_of_unsubscribed_topics_expire_in_a_consumer_group() {
+    for (topics, regex) in [(&["t"][..], None), (&["t"], Some("")), (&[], Some("t.*"))] {
+        for is_restarted in [false, true] {
+            let mut h = harness();
+            h.topics.set("t", 1);
+            h.topics.set("old", 1);
+            let mut a = Client::new("a", topics);
+            a.regex = regex.map(str::to_owned);
+            heartbeat_until_stable(&mut h, &mut [&mut a]);
+            for topic in ["t", "old"] {
+                let mut request = commit_request("a", a.epoch, 1);
+                request.topics[0].name = text(topic).into();
+                assert_eq!(h.commit_offset(9, request), 0);
+            }
+            if is_restarted {
+                h.restart();
+            }
+            for (ms, offsets) in [(HOUR - 60_000, 2), (120_000, 1)] {
+                for _ in 0..ms / 30_000 {
+                    h.sleep(30_000);
+                    assert_eq!(a.heartbeat(&mut h), 0);
+                }
+                assert_eq!(h.shard.offsets().len(), offsets, "{regex:?}");
+            }
+            assert_eq!(h.fetch_offset().0, 1);
+        }
+    }
+}
+
+#[test]
+fn an_expired_group_of_kafka_4_0_does_not_return_after_compaction() {
+    let mut h = harness();
+    let key = ConsumerGroupKey {
+        group_id: "g".to_owned(),
+    };
+    let value = ConsumerGroupPartitionMetadataValue::default();
+    let record = GroupRecord::ConsumerGroupPartitionMetadata(key, Some(value));
+    h.shard.shard.append(vec![record], AfterAppend::Nothing);
+    // The next request executes the append.
+    h.fetch_offset();
+    assert_eq!(state(&mut h), "Empty");
+    h.sleep(60_000);
+    // Only the latest value of each key survives, and no tombstone.
+    let log = std::mem::take(&mut h.log);
+    for (at, record) in log.iter().enumerate() {
+        if record.value.is_some() && log[at + 1..].iter().all(|later| later.key != record.key) {
+            h.log.push(record.clone());
+        }
+    }
+    h.restart();
+    assert_eq!(h.shard.group_count(), 0);
 }

@@ -11,7 +11,7 @@ use crate::coordinator::shard::AppendFailure;
 
 const PARTITIONS: i32 = 6;
 
-fn with_policy(migration_policy: MigrationPolicy) -> Harness {
+pub(super) fn with_policy(migration_policy: MigrationPolicy) -> Harness {
     let h = Harness::new(GroupConfig {
         migration_policy,
         ..GroupConfig::default()
@@ -21,7 +21,7 @@ fn with_policy(migration_policy: MigrationPolicy) -> Harness {
 }
 
 /// Let all clients run until the group has converged.
-fn run(h: &mut Harness, classic: &mut [ClassicClient], consumers: &mut [Client]) {
+pub(super) fn run(h: &mut Harness, classic: &mut [ClassicClient], consumers: &mut [Client]) {
     for _ in 0..40 {
         h.sleep(500);
         for client in classic.iter_mut() {
@@ -41,7 +41,7 @@ fn run(h: &mut Harness, classic: &mut [ClassicClient], consumers: &mut [Client])
     );
 }
 
-fn is_classic(h: &Harness) -> bool {
+pub(super) fn is_classic(h: &Harness) -> bool {
     matches!(h.shard.groups.get("g"), Some(Group::Classic(_)))
 }
 

@@ -12,6 +12,8 @@ use crate::coordinator::group::kind::Group;
 use crate::coordinator::group::message::GroupRequest;
 
 const PARTITIONS: i32 = 6;
+/// The members prefer different assignors, so their SyncGroup requests name different protocols.
+const ASSIGNORS: [&[&str]; 2] = [&["range", "roundrobin"], &["roundrobin", "range"]];
 
 #[test]
 fn group_with_eager_members_converges_despite_random_failures() {
@@ -89,7 +91,9 @@ impl Simulation {
         let below = |random: &mut Random, len: usize| random.below(len as u64) as usize;
         match self.random.below(16) {
             0 if self.classic.len() < 4 => {
-                self.classic.push(ClassicClient::new(self.is_cooperative));
+                let mut client = ClassicClient::new(self.is_cooperative);
+                client.assignors = ASSIGNORS[self.random.index(ASSIGNORS.len())];
+                self.classic.push(client);
             }
             1 if self.consumers.len() < 3 => {
                 self.clients_created += 1;

@@ -29,6 +29,8 @@ pub(super) struct ClassicClient {
     pub(super) owned: BTreeSet<i32>,
     pub(super) phase: Phase,
     pub(super) is_cooperative: bool,
+    /// Its assignors, in order of preference.
+    pub(super) assignors: &'static [&'static str],
 }
 
 impl ClassicClient {
@@ -40,6 +42,7 @@ impl ClassicClient {
             owned: BTreeSet::new(),
             phase: Phase::Unjoined,
             is_cooperative,
+            assignors: &["range"],
         }
     }
 
@@ -51,11 +54,11 @@ impl ClassicClient {
     }
 
     pub(super) fn join_request(&self) -> JoinGroupRequest {
-        let mut protocol = protocol("range", &["t"]);
-        protocol.metadata = self.subscription().into();
+        let protocols = (self.assignors.iter())
+            .map(|name| protocol(name, &[]).with_metadata(self.subscription().into()));
         join_request(&self.id)
             .with_group_instance_id(self.instance.as_deref().map(text))
-            .with_protocols(vec![protocol])
+            .with_protocols(protocols.collect())
     }
 
     /// Take the next step, unless a response is pending. Returns the request that was sent, if it carries a generation.
@@ -124,6 +127,7 @@ impl ClassicClient {
             .map(|(member, assignment)| (&**member, &**assignment))
             .collect();
         let request = sync_request(&self.id, self.generation, &assignments)
+            .with_protocol_name(response.protocol_name.clone())
             .with_group_instance_id(self.instance.as_deref().map(text));
         self.phase = Phase::Syncing(h.sync(request.clone()));
         Some(GroupRequest::SyncGroup(request))
