@@ -58,7 +58,7 @@ pub enum StartError {
 fn hint(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::AddrInUse => {
-            "; another process uses this port: stop it, or set another port in listeners"
+            "; another process uses this port: stop it, or choose another port with --port or in listeners"
         }
         io::ErrorKind::AddrNotAvailable => "; this machine does not have this address",
         io::ErrorKind::PermissionDenied => "; ports below 1024 require privileges",

@@ -89,11 +89,16 @@ fn serve_args(words: &[OsString]) -> Option<ConfigArgs> {
         return None;
     }
     let cli = Cli::try_parse_from(words).ok()?;
-    match cli.command {
-        None => Some(cli.serve.config),
-        Some(Command::Serve(args)) => Some(args.config),
-        Some(_) => None,
-    }
+    let mut args = match cli.command {
+        None => cli.serve,
+        Some(Command::Serve(args)) => args,
+        Some(_) => return None,
+    };
+    let listener = args
+        .port
+        .map(|port| format!("listeners=PLAINTEXT://:{port}"));
+    args.config.overrides.extend(listener);
+    Some(args.config)
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Command lines as people know them from rpk, kcat and Apache Kafka's tools.
 //!
-//! Apart from `saved_names`, this is only consulted for a command line that does not parse, so no flag of `ottla` changes its meaning. Words in another
-//! order are put right. For what is spelt differently here, or would do something else, there is a hint. Flags that only
-//! have another name are aliases where they are declared.
+//! Apart from `saved_names`, this is only consulted for a command line that does not parse, so no flag of `ottla` changes
+//! its meaning. Words in another order are put right. For what is spelt differently here, or would do something else,
+//! there is a hint. Flags that only have another name are aliases where they are declared.
 
 use std::ffi::OsString;
 
