@@ -16,9 +16,12 @@ use ottla_protocol::messages::incremental_alter_configs_request::{
 
 use crate::support;
 
+mod first_steps;
+mod waiting;
+
 /// A broker for one test.
 struct Broker {
-    _process: support::Ephemeral,
+    process: support::Ephemeral,
     address: String,
 }
 
@@ -33,10 +36,7 @@ impl Broker {
             .as_str()
             .unwrap()
             .to_owned();
-        Self {
-            _process: process,
-            address,
-        }
+        Self { process, address }
     }
 
     fn spawn(&self, arguments: &[&str]) -> Child {
@@ -66,7 +66,9 @@ impl Broker {
     /// Standard output of a command that succeeds.
     fn output(&self, arguments: &[&str], input: &[u8]) -> String {
         let (code, output, errors) = self.run(arguments, input);
-        assert_eq!((code, errors.as_str()), (0, ""), "{arguments:?}");
+        // On a busy machine, any request can be late.
+        let is_quiet = errors.lines().all(|line| line.contains("still trying"));
+        assert!(code == 0 && is_quiet, "{arguments:?}: {code}, {errors}");
         output
     }
 

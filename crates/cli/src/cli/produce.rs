@@ -13,7 +13,7 @@ use super::escapes::unescape;
 use super::exit::Exit;
 use super::json::Documents;
 use super::progress::Progress;
-use super::signals::{self, GRACE, SHORT_GRACE};
+use super::signals::{self, SHORT_GRACE};
 use super::surroundings::{self, RefusedRecord, is_terminal, note_refused};
 use crate::client::Client;
 use crate::client::producer::{Producer, ProducerError};
@@ -161,7 +161,7 @@ async fn produce(client: &Client, args: &ProduceArgs) -> Result<Exit, CommandErr
     let mut written = write(&mut producer, &format, &shutdown, &mut progress).await;
     // What was read before a faulty line is written; after an error of the cluster nothing more can be.
     if !matches!(written, Err(Stop::Cluster(_))) {
-        written = match signals::with_grace(&shutdown, GRACE, producer.finish()).await {
+        written = match signals::unless_stuck(&shutdown, producer.finish()).await {
             Some(finished) => finished.map_err(Stop::from).and(written),
             None => Err(Stop::Unconfirmed),
         };

@@ -2,12 +2,14 @@
 
 use std::future::Future;
 use std::io;
+use std::pin::pin;
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
 
 use super::connect::{CommandError, INTERRUPTED};
 use super::surroundings;
+use crate::client::still_trying;
 use crate::computation::spawn;
 use crate::shutdown::{Shutdown, Signals};
 
@@ -87,4 +89,19 @@ pub(super) async fn with_grace<T>(
         outcome = work => Some(outcome),
         () = over => None,
     }
+}
+
+/// As [`with_grace`] with [`GRACE`]. A user who has been told that the cluster is stuck waits only for [`SHORT_GRACE`].
+pub(super) async fn unless_stuck<T>(
+    shutdown: &Shutdown,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    let mut work = pin!(work);
+    if let Some(outcome) = with_grace(shutdown, SHORT_GRACE, &mut work).await {
+        return Some(outcome);
+    }
+    if still_trying::has_reported() {
+        return None;
+    }
+    with_grace(shutdown, GRACE.saturating_sub(SHORT_GRACE), work).await
 }

@@ -176,6 +176,10 @@ pub fn check(code: i16, message: Option<&StrBytes>, what: impl Display) -> Resul
     };
     let meaning = match code {
         ResponseError::Unknown(code) => format!("error code {code}"),
+        // It is no advice, because a broker's own message may name another reason.
+        ResponseError::NotEnoughReplicas | ResponseError::NotEnoughReplicasAfterAppend => format!(
+            "fewer replicas are in sync than min.insync.replicas requires ({code}); `ottla cluster status` shows why"
+        ),
         code => code.to_string(),
     };
     let message = message.map(|message| &**message);

@@ -68,6 +68,15 @@ pub fn report(since: Duration, reason: &str) {
     }
 }
 
+/// Whether a long wait has been reported recently.
+pub fn has_reported() -> bool {
+    let now = SystemClock.monotonic();
+    USER.with_borrow(|user| {
+        let mut recent = user.iter().flat_map(|it| &it.recent);
+        recent.any(|(at, _)| now < *at + VALID)
+    })
+}
+
 /// Notes that the user has been given this reason in another way.
 pub fn note_said(reason: &str) {
     USER.with_borrow_mut(|user| {
