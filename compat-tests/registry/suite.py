@@ -15,10 +15,11 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from harness import certificates
+from harness import certificates, schema, session, wire
 from harness.broker import Ottla, free_port
 from harness.cluster import launch
 from harness.context import Context
+from harness.heartbeats import MEMBER, join_share_group
 from harness.registry import KEY, Registry, broker_with_registry, ottla, registry_settings, three_with_registry, url_of
 from harness.secured import PASSWORDS, Secured
 from harness.suite import Suite
@@ -28,6 +29,8 @@ from harness.waiting import assert_eventually, retrying
 SUITE = Suite("schema-registry", "raw HTTP, ottla")
 LONG = Suite("schema-registry-races", "raw HTTP")
 SUITES = [SUITE, LONG]
+# The type of acknowledgement with which a member of a share group gives up a record.
+REJECT = 3
 UNAUTHORIZED, FORBIDDEN, NO_SCHEMA, INVALID, TOO_LARGE = 401, 40301, 40403, 42201, 42209
 UNAVAILABLE = (50001, 50002)
 
@@ -42,8 +45,8 @@ def order(*symbols: str) -> dict:
         {"name": "customer", "type": ["null", "string"]}, {"name": "state", "type": {"type": "enum", "name": "State", "symbols": symbols}}]}
 
 
-def saved(context: Context, name: str, schema: dict) -> Path:
-    (context.temp() / name).write_text(json.dumps(schema))
+def saved(context: Context, name: str, definition: dict) -> Path:
+    (context.temp() / name).write_text(json.dumps(definition))
     return context.temp() / name
 
 
@@ -344,6 +347,47 @@ def a_topic_on_three_nodes_takes_only_its_own_schemas(context: Context) -> None:
         return reason in ottla(nodes[2], "cluster", "status")
     assert_eventually(is_reported, "the status names the id and the subject", 40, pause_s=1)
     assert len(ottla(nodes[1], "consume", "orders", "--json").splitlines()) == 10
+
+
+def reject_first_records(node: Ottla, group: str, topic: str) -> None:
+    """A member of a share group rejects the first record in those of three partitions that the node leads."""
+    with wire.Connection(node.bootstrap) as connection:
+        topic_id = connection.call(schema.METADATA, 12, {"topics": [{"name": topic}]})["topics"][0]["topic_id"]
+        member = {"group_id": group, "member_id": MEMBER}
+        fetched = connection.call(schema.SHARE_FETCH, 1, {
+            **member, "share_session_epoch": 0, "max_wait_ms": 500, "min_bytes": 1, "max_bytes": 1 << 20, "max_records": 10, "batch_size": 10,
+            "topics": [{"topic_id": topic_id, "partitions": [{"partition_index": index} for index in range(3)]}]})
+        rejected = [{"partition_index": one["partition_index"],
+                     "acknowledgement_batches": [{"first_offset": 0, "last_offset": 0, "acknowledge_types": [REJECT]}]}
+                    for of_topic in fetched["responses"] for one in of_topic["partitions"] if one["acquired_records"]]
+        connection.call(schema.SHARE_ACKNOWLEDGE, 1, {
+            **member, "share_session_epoch": -1, "topics": [{"topic_id": topic_id, "partitions": rejected}]})
+
+
+@SUITE.case
+def dead_letters_are_exempt_from_validation_on_every_node(context: Context) -> None:
+    """Two of the three partitions have another leader than the dead-letter topic. Clients are still validated."""
+    nodes = three_with_registry(context)
+    ottla(nodes[0], "topic", "create", "jobs", "--partitions", 3)
+    ottla(nodes[0], "topic", "create", "dlq.jobs", "--partitions", 1, "--config", "errors.deadletterqueue.group.enable=true",
+          "--config", "confluent.value.schema.validation=true")
+    ottla(nodes[0], "group", "config", "workers", "--set", "errors.deadletterqueue.topic.name=dlq.jobs",
+          "--set", "errors.deadletterqueue.copy.record.enable=true", "--set", "share.auto.offset.reset=earliest")
+    for index in range(3):
+        ottla(nodes[0], "produce", "jobs", "-p", index, stdin=f"job {index}")
+    with wire.Connection(nodes[0].bootstrap) as connection:
+        session.find_coordinator(connection, "workers")
+        port = connection.call(schema.FIND_COORDINATOR, 2, {"key": "workers", "key_type": 0})["port"]
+    with wire.Connection(f"127.0.0.1:{port}") as connection:
+        session.find_coordinator(connection, "workers")
+        join_share_group(connection, "workers", "jobs")
+
+    def are_written() -> bool:
+        for node in nodes:
+            reject_first_records(node, "workers", "jobs")
+        return sorted(ottla(nodes[0], "consume", "dlq.jobs").splitlines()) == ["job 0", "job 1", "job 2"]
+    assert_eventually(are_written, "a dead letter for each partition", 90, pause_s=0.5)
+    assert "has no schema id" in ottla(nodes[0], "produce", "dlq.jobs", stdin="job 3", code=1)
 
 
 @SUITE.case

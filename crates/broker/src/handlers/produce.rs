@@ -32,6 +32,7 @@ use super::{Api, Reply, RequestError, ResponseFuture};
 use crate::broker::Broker;
 use crate::client_usage::handles::Direction;
 use crate::client_usage::refusal::{Cause, Refusal};
+use crate::config::dynamic::topic_config;
 use crate::coordinator::transaction::verification::{
     AddPartition, append_refusal, is_retriable, produce_error,
 };
@@ -386,8 +387,8 @@ impl TopicProduce<'_> {
             )
         };
         let is_conditional = self.broker.config().is_schema_topic(&self.topic.name);
-        let schema_validation =
-            schema_validation.filter(|_| !is_conditional && !partition.is_mirror());
+        let schema_validation = schema_validation
+            .filter(|_| !is_conditional && !partition.is_mirror() && !self.has_dead_letters());
         let mut schema_check = schema_validation.map(|it| schemas.check(&self.topic.name, it));
         let mut records = if schema_check.is_some() {
             sent.clone()
@@ -490,6 +491,18 @@ impl TopicProduce<'_> {
             }
         }
         Ok((partition, produced))
+    }
+
+    /// Whether another broker sends the dead letters of a share group. They are exempt from schema validation, like those
+    /// that this broker appends itself: a record may have been rejected for the very lack of a valid schema.
+    fn has_dead_letters(&self) -> bool {
+        if !self.context.throttle.is_of_node() {
+            return false;
+        }
+        let image = self.broker.metadata().image();
+        let own = image.configs.topic(&self.topic.name);
+        topic_config(&image.configs.layers(self.broker.config(), own))
+            .errors_deadletterqueue_group_enable
     }
 
     /// The failure of a batch that may not be written within its transaction, temporarily or permanently.
