@@ -11,7 +11,7 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness import tools
+from harness import schema, tools, wire
 from harness.broker import Brokers, Started, free_port
 from harness.cluster import launch, listens
 from harness.context import Context
@@ -153,9 +153,17 @@ class Original(OldSite):
 
     def fill(self) -> None:
         first = self.brokers[0]
-        wait_until(lambda: first.run("ottla topic create deleted").returncode == 0, "three brokers", PATIENCE_S, pause_s=1)
+
+        def at_controller(line: str) -> str:
+            """With ZooKeeper, brokers do not forward admin requests."""
+            with wire.Connection(first.bootstrap, PATIENCE_S) as connection:
+                node = connection.call(schema.METADATA, 5, {"topics": []})["controller_id"]
+            controller = next((one for one in self.brokers if one.node == node), first)
+            return f"ottla {line} -b 127.0.0.1:{controller.ports['SECURED']}"
+
+        wait_until(lambda: first.run(at_controller("topic create deleted")).returncode == 0, "three brokers", PATIENCE_S, pause_s=1)
         for line in (*SETUP, "topic delete deleted"):
-            first.ottla(f"ottla {line}")
+            first.ottla(at_controller(line))
         for action in (["begin"], ["write", "1"], ["crash"]):
             self.application(*action)
         first.ottla("ottla topic alter old-format --delete-config message.format.version")

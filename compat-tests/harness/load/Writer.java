@@ -38,7 +38,8 @@ public class Writer {
     static void write(String bootstrap, String topic, int partitions, double pauseSeconds, int inFlight) throws InterruptedException {
         Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "enable.idempotence", true, "linger.ms", 5,
             "request.timeout.ms", 10_000, "delivery.timeout.ms", 300_000, "reconnect.backoff.max.ms", 200,
-            "max.in.flight.requests.per.connection", inFlight);
+            // While all brokers are down, the producer forgets its metadata, and `send` waits for it.
+            "max.block.ms", 300_000, "max.in.flight.requests.per.connection", inFlight);
         try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
             for (long round = 0; running; round++) {
                 long number = round;

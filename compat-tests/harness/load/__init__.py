@@ -63,7 +63,8 @@ class Program:
     def stop(self) -> None:
         self.process.terminate()
         code = self.process.wait(2 * PATIENCE_S)
-        assert code == 0, f"{self.name} exited with {code}: {self.errors.read_text()[-500:]}"
+        errors = self.errors.read_text(errors="replace")
+        assert code == 0, f"{self.name} exited with {code}: {errors[:500]} ... {errors[500:][-500:]}"
 
     def close(self) -> None:
         if self.process.poll() is None:
