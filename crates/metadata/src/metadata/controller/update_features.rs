@@ -191,7 +191,7 @@ impl Controller<'_> {
             let range = feature.map(|one| (one.min_supported_version, one.max_supported_version));
             reason("Broker", broker.id().0, range)
         });
-        let controllers = self.image.cluster.controllers();
+        let controllers = self.image.cluster.current_controllers();
         let others = controllers.filter(|controller| controller.controller_id != own);
         let others = others.filter_map(|controller| {
             let feature = controller.features.iter().find(|one| one.name == name);

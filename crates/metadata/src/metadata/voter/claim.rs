@@ -129,7 +129,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::metadata::controller::controllers_derive_elr;
+    use crate::metadata::controller::{controllers_derive_elr, controllers_have_majority_commits};
     use crate::metadata::record::{FeatureLevelRecord, METADATA_VERSION_FEATURE};
 
     fn seats(details: &[(i32, VoterDetails)]) -> Seats {
@@ -165,6 +165,7 @@ mod tests {
                 image.replay(&record).unwrap();
             }
             assert_eq!(controllers_derive_elr(&image.cluster), expected);
+            assert_eq!(controllers_have_majority_commits(&image.cluster), expected);
             assert_eq!(image.cluster.controllers().len(), 2);
             assert_eq!(seats.registrations(&image), []);
         }

@@ -2,6 +2,7 @@ use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
 use ottla_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use super::*;
+use crate::metadata::record::{ControllerFeature, RegisterControllerRecord};
 
 const UPGRADE: i8 = 1;
 const SAFE: i8 = 2;
@@ -143,4 +144,28 @@ fn eligible_leader_replicas_require_a_metadata_version_and_set_min_insync_replic
     let configs = &cluster.image.configs;
     let default = configs.all_brokers().get("min.insync.replicas");
     assert_eq!(default.map(String::as_str), Some("1"));
+}
+
+#[test]
+fn a_former_voter_blocks_no_upgrade() {
+    let mut cluster = Cluster::with(&[
+        ("process.roles", "controller"),
+        ("node.id", "100"),
+        ("listeners", "CONTROLLER://localhost:9093"),
+        ("controller.listener.names", "CONTROLLER"),
+    ]);
+    for (feature, level) in [("other", 0), (FORMER_VOTER_FEATURE, 2)] {
+        let feature = ControllerFeature {
+            name: feature.to_owned(),
+            ..Default::default()
+        };
+        let record = RegisterControllerRecord {
+            controller_id: 101,
+            features: vec![feature],
+            ..Default::default()
+        };
+        cluster.image.replay(&record.into()).unwrap();
+        update(&mut cluster, &[("transaction.version", 2, UPGRADE)]);
+        assert_eq!(cluster.image.features.level("transaction.version"), level);
+    }
 }
