@@ -17,8 +17,11 @@ class Form(HTMLParser):
         self.area = ""
         self.choice = ""
         self.page = ""
-        status = self.request(None)
-        assert status == 200, f"{path}: {status} {self.text()}"
+        # A new form waits only some seconds for its record, which a busy machine can exceed.
+        assert any(self.request(None) == 200 and self.is_filled_in() for _ in range(5)), f"{path}: {self.text()}"
+
+    def is_filled_in(self) -> bool:
+        return self.fields.get("to-topic") != "" and not self.fields.get("warned")
 
     def request(self, body: str | None) -> int:
         connection = http.client.HTTPConnection(self.address, timeout=120)
@@ -44,7 +47,7 @@ class Form(HTMLParser):
         self.send(execute="on")
 
     def text(self) -> str:
-        return re.sub(r"<[^>]*>", " ", self.page.partition("<h1")[2])[:1000]
+        return re.sub(r"<[^>]*>", " ", self.page.partition("<main")[2])[:1000]
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
         has = dict(attrs)

@@ -66,7 +66,7 @@ class Scene:
         return done.stderr if status else done.stdout
 
     def rows(self, line: str) -> list[dict[str, Any]]:
-        return [json.loads(row) for row in self.shell(f"ottla {line} --json").splitlines()]
+        return [json.loads(row) for row in self.shell(f"ottla {line} --json").split("\n") if row]
 
     def kcat(self, topic: str, *options: str) -> list[str]:
         settings = ("security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=admin", "sasl.password=admin")

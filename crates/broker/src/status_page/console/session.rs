@@ -30,7 +30,7 @@ use crate::status_page::visitor::Visitor;
 use crate::telemetry::http::html::Link;
 
 /// Proxies usually wait for a minute.
-const TIME_LIMIT: Duration = Duration::from_secs(45);
+pub(super) const TIME_LIMIT: Duration = Duration::from_secs(45);
 /// How long a new form waits for the record from which it is filled in.
 pub(super) const LOOK_LIMIT: Duration = Duration::from_secs(5);
 /// Limit of what one command passes to the next, which are records as JSON.
@@ -160,7 +160,15 @@ impl Session {
 
     /// The first record that `ottla consume --json` prints with this command line. Blocks for a short time.
     pub(super) fn first_record(&self, line: &CommandLine) -> Result<Option<StoredRecord>, String> {
-        let (output, _) = self.piped(line, LOOK_LIMIT)?;
+        self.first_record_within(line, LOOK_LIMIT)
+    }
+
+    pub(super) fn first_record_within(
+        &self,
+        line: &CommandLine,
+        limit: Duration,
+    ) -> Result<Option<StoredRecord>, String> {
+        let (output, _) = self.piped(line, limit)?;
         Ok(StoredRecord::all_in(&output).next())
     }
 

@@ -11,7 +11,7 @@ use super::fields::Kind::{self, Checkbox, Hidden, Line, Text};
 use super::fields::{Field, Values};
 use super::line_ends;
 use super::placement::{self, Outgoing, PARTITION, PARTITIONER};
-use super::session::Session;
+use super::session::{LOOK_LIMIT, Session, TIME_LIMIT};
 use super::stored_record::StoredRecord;
 use crate::client::schema_decoder::{Side, is_of_record};
 use crate::client::schema_registry::versions_path;
@@ -280,7 +280,10 @@ fn source(form: &Values) -> Result<CommandLine, String> {
 }
 
 fn stored(session: &Session, form: &Values) -> Result<StoredRecord, String> {
-    let record = session.first_record(&source(form)?)?;
+    // A record in the remote tier can take long, which must not keep it from being sent.
+    let is_sent = form.has("ticket") && !form.has("only-command");
+    let limit = if is_sent { TIME_LIMIT } else { LOOK_LIMIT };
+    let record = session.first_record_within(&source(form)?, limit)?;
     record.ok_or_else(|| "there is no record at this offset any more".to_owned())
 }
 
