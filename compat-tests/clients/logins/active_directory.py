@@ -65,7 +65,7 @@ class Site:
         self.hosts = context.temp() / "hosts"
         self.hosts.write_text("".join(f"127.0.0.1 {name}\n" for name in ("localhost", *map(host, (1, 2, 3)))))
         self.java_options = f"-Djava.security.krb5.conf={self.domain.conf} -Djdk.net.hosts.file={self.hosts}"
-        self.voters = three_nodes(context, [LISTENER], more | {"ottla.http.console.enable": "true"})
+        self.voters = three_nodes(context, [LISTENER], more | {"ottla.http.console.enable": "true"}, short_sessions=False)
         self.nodes = self.voters.nodes
         for number, node in self.nodes.items():
             self.keytab(number).parent.mkdir()

@@ -16,14 +16,15 @@ from harness.apart import Apart
 from harness.broker import Ottla, free_port
 from harness.context import Context
 from harness.release import last_release
+from harness.tokens import unsigned
 from harness.voters import Voters
 from harness.waiting import assert_eventually
 
 from . import strimzi
-from .group_acls import CLAIM, LISTENER, TOPIC_AUTHORIZATION_FAILED, Site
+from .group_acls import CLAIM, LISTENER, TOPIC_AUTHORIZATION_FAILED, Site, add_acls, has_acls_everywhere
 from .identity_provider import ISSUER, SECRET, Claims
 from .kdc import HOME, Initiator, Kdc
-from .nodes import REFUSED, Refused, address, open_url, ottla, problems, send, shaken, three_nodes, with_password, with_token
+from .nodes import AUTHORIZER, REFUSED, Refused, address, open_url, ottla, problems, send, shaken, three_nodes, with_password, with_token
 
 SUITE = Apart("group-denials", "three nodes")
 Login = contextlib.AbstractContextManager[wire.Connection]
@@ -106,6 +107,10 @@ def basic(user: str, password: str) -> str:
     return f"Basic {base64.b64encode(f'{user}:{password}'.encode()).decode()}"
 
 
+def succeeds(node: Ottla, *words: str) -> bool:
+    return ottla(node, *words, check=False).returncode == 0
+
+
 def token_of_bob(site: Site, claims: Claims) -> str:
     return site.provider.issue(site.provider.claims("bob") | claims)
 
@@ -123,11 +128,12 @@ def each_login_without_groups_is_denied_or_reported(context: Context) -> None:
         f"{prefix}gssapi.sasl.jaas.config":
             f'com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true keyTab="{keytab}" principal="{service}";',
         "ssl.keystore.type": "PEM", "ssl.keystore.location": str(authority.issue("node", certificates.EC)), "ssl.client.auth": "required",
-        "ssl.truststore.type": "PEM", "ssl.truststore.location": str(authority.certificate)})
+        "ssl.truststore.type": "PEM", "ssl.truststore.location": str(authority.certificate)}, short_sessions=False)
     for node, policy in zip(voters.nodes.values(), ({}, {POLICY: "deny"}, {POLICY: "allow"})):
         node.properties["listeners"] += f",SSL://localhost:{free_port()}"
         node.properties["listener.security.protocol.map"] += ",SSL:SSL"
         node.properties |= policy
+        node.launcher = ("env", *(f"{name}={value}" for name, value in kdc.variables.items()))
         serve_http(node)
     warns, denies, allows = voters.start().nodes.values()
     ottla(warns, "user", "add", "bob", "--mechanism", "SCRAM-SHA-256", text=PASSWORD)
@@ -170,10 +176,47 @@ def each_login_without_groups_is_denied_or_reported(context: Context) -> None:
 
 
 @SUITE.case
+def a_client_without_a_login_is_denied_or_reported(context: Context) -> None:
+    """At two further brokers, which have no listener for tokens, ANONYMOUS is no super user."""
+    voters = three_nodes(context, [LISTENER], Site(context).with_groups, short_sessions=False).start()
+    close_payroll(voters, "contractors")
+    ottla(voters.nodes[1], "acl", "add", "--principal", "ANONYMOUS", "--operation", "all", "--cluster")
+    for number, policy, expected in ((4, "deny", DENIED), (5, "warn", ALLOWED)):
+        assert WARNING not in problems(voters.nodes[1])
+        broker = voters.broker(number, AUTHORIZER | {"super.users": "User:admin", POLICY: policy}).start()
+        assert payroll_for(wire.Connection(broker.bootstrap, 60)) == expected
+    assert_eventually(lambda: WARNING in problems(voters.nodes[1]), "the warning")
+
+
+@SUITE.case
+def groups_count_again_when_a_voter_without_the_key_is_removed(context: Context) -> None:
+    """It stays registered as a controller."""
+    site = Site(context)
+    voters = three_nodes(context, [LISTENER], site.with_groups, short_sessions=False)
+    first, second, last = voters.start().nodes.values()
+    assert_eventually(lambda: "groups_not_in_force" not in problems(first), "groups in force")
+    add_acls(first)
+    assert_eventually(lambda: has_acls_everywhere(voters), "the ACLs")
+    last.properties[CLAIM] = ""
+    last.restart()
+    voters.wait_until_whole()
+    assert_eventually(lambda: "because node 3 would ignore" in problems(first), "the problem")
+    assert ottla(first, "cluster", "status", check=False).returncode == 1
+    assert site.creates(first, "eng", "alice", "eng") is False
+    last.stop()
+    for words in (("quorum", "remove", "3"), ("cluster", "unregister", "3")):
+        assert_eventually(partial(succeeds, first, *words), " ".join(words), pause_s=1)
+    for node in (first, second):
+        assert_eventually(partial(site.creates, node, "eng", "alice", "eng"), "the rights of the group", pause_s=1)
+        assert site.creates(node, "eng-secret", "bob", "eng", "contractors") is False
+    assert_eventually(lambda: "groups_not_in_force" not in problems(first), "the end of the problem")
+
+
+@SUITE.case
 def no_delegation_token_escapes_after_an_upgrade(context: Context) -> None:
     """The last release has issued them, and lets them pass. The third node has no listener for tokens, and not the key for groups."""
     site = Site(context)
-    voters = three_nodes(context, [LISTENER], site.with_groups | {"sasl.enabled.mechanisms": "OAUTHBEARER,SCRAM-SHA-256"})
+    voters = three_nodes(context, [LISTENER], site.with_groups | {"sasl.enabled.mechanisms": "OAUTHBEARER,SCRAM-SHA-256"}, short_sessions=False)
     first, _, last = nodes = list(voters.nodes.values())
     last.properties |= {"sasl.enabled.mechanisms": "SCRAM-SHA-256", CLAIM: ""}
     new = first.binary
@@ -240,8 +283,10 @@ def each_form_of_the_claim_is_denied_or_refused(context: Context) -> None:
     asked = f'{strimzi.INTROSPECTION} oauth.valid.issuer.uri="{ISSUER}" {named}'
     options = {"SIGNED": f'{strimzi.KEYS} {named} oauth.token.endpoint.uri="URL/token"', "ASKED": asked,
                "USERINFO": f'{asked} oauth.userinfo.endpoint.uri="URL/userinfo"'}
-    voters = three_nodes(context, [LISTENER, "NESTED", *options], site.with_groups | strimzi.settings(options, provider) | {
-        f"listener.name.nested.{CLAIM}": "realm.groups", "connection.failed.authentication.delay.ms": "0"})
+    voters = three_nodes(context, [LISTENER, "NESTED", "UNSIGNED", *options], site.with_groups | strimzi.settings(options, provider) | {
+        f"listener.name.nested.{CLAIM}": "realm.groups", "connection.failed.authentication.delay.ms": "0",
+        "listener.name.unsigned.oauthbearer.sasl.server.callback.handler.class":
+            f"{strimzi.MODULES}.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler"}, short_sessions=False)
     voters.nodes[1].properties[REQUIRED] = "true"
     voters.nodes[2].properties[POLICY] = "deny"
     close_payroll(voters.start(), "contractors", "4711", "/ext", "cn=temps,ou=groups")
@@ -249,12 +294,13 @@ def each_form_of_the_claim_is_denied_or_refused(context: Context) -> None:
         token = token_of_bob(site, claims)
         nested = token_of_bob(site, {"realm": claims} if claims.keys() <= {"groups"} else {"_claim_names": {"realm": "src1"}} if expected else {})
         unnamed = token_of_bob(site, {"preferred_username": None})
+        without_signature = f"{unsigned({'alg': 'none'}, provider.claims('bob') | claims)}."
         provider.user_info[unnamed] = claims
         provider.of_clients = claims
         for node, if_unknown in ((voters.nodes[1], REFUSED), (voters.nodes[2], DENIED)):
             logins = {"Kafka's validator": with_token(address(node, LISTENER), token), "nested": with_token(address(node, "NESTED"), nested),
                       "Strimzi's validator": with_token(address(node, "SIGNED"), token), "introspection": with_token(address(node, "ASKED"), token),
-                      "userinfo": with_token(address(node, "USERINFO"), unnamed),
+                      "userinfo": with_token(address(node, "USERINFO"), unnamed), "unsigned": with_token(address(node, "UNSIGNED"), without_signature),
                       "PLAIN with a token": with_password(address(node, "SIGNED"), "bob", f"$accessToken:{token}"),
                       "PLAIN with a secret": with_password(address(node, "SIGNED"), "app", SECRET)}
             found = {name: payroll_for(login) for name, login in logins.items()}
@@ -267,7 +313,7 @@ def each_form_of_the_claim_is_denied_or_refused(context: Context) -> None:
 def a_reauthentication_changes_the_groups_of_a_fetch_session(context: Context) -> None:
     """The session names no topic after its first request."""
     site = Site(context)
-    voters = three_nodes(context, [LISTENER], site.with_groups | {POLICY: "deny"})
+    voters = three_nodes(context, [LISTENER], site.with_groups | {POLICY: "deny"}, short_sessions=False)
     close_payroll(voters.start(), "contractors")
     with wire.Connection(voters.nodes[1].bootstrap) as connection:
         [topic] = connection.call(schema.METADATA, 5, {"topics": [{"name": "payroll"}]})["topics"]

@@ -64,7 +64,7 @@ class Site:
         for name, option in (("SIGNED", f'oauth.jwks.endpoint.uri="{endpoints}/certs"'),
                              ("ASKED", f'oauth.introspection.endpoint.uri="{endpoints}/token/introspect" oauth.http.retries=1')):
             settings |= strimzi.listener(name, f"{option} {shared}")
-        self.voters: Voters = three_nodes(context, [LISTENER, "SIGNED", "ASKED"], AUTHORIZER | settings)
+        self.voters: Voters = three_nodes(context, [LISTENER, "SIGNED", "ASKED"], AUTHORIZER | settings, short_sessions=False)
         self.nodes = list(self.voters.nodes.values())
 
     def of_page(self, number: int) -> str:

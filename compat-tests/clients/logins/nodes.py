@@ -38,10 +38,10 @@ def addresses(names: Iterable[str]) -> str:
     return "".join(f",{name}://localhost:{free_port()}" for name in names)
 
 
-def three_nodes(context: Context, listeners: list[str], settings: dict[str, str]) -> Voters:
-    """They are not started yet."""
+def three_nodes(context: Context, listeners: list[str], settings: dict[str, str], short_sessions: bool = True) -> Voters:
+    """They are not started yet. With `short_sessions` they start sooner, but cannot register on an overloaded machine."""
     protocols = {key: f"{value},CONTROLLER:PLAINTEXT" for key, value in with_listeners(listeners).items()}
-    voters = Voters(context, dict.fromkeys(VOTERS, REPLICATED | DELEGATION | protocols | settings))
+    voters = Voters(context, dict.fromkeys(VOTERS, REPLICATED | DELEGATION | protocols | settings), short_sessions=short_sessions)
     for node in voters.nodes.values():
         node.properties["listeners"] += addresses(listeners)
     return voters

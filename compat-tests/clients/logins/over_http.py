@@ -32,7 +32,7 @@ class FailingProvider(IdentityProvider):
 
 
 def start(context: Context, shared: dict[str, str]) -> list[Ottla]:
-    voters = three_nodes(context, [LISTENER], shared | {"ottla.http.console.enable": "true"})
+    voters = three_nodes(context, [LISTENER], shared | {"ottla.http.console.enable": "true"}, short_sessions=False)
     for node in voters.nodes.values():
         node.properties["ottla.schema.registry.listener"] = f"127.0.0.1:{free_port()}"
     return list(voters.start().nodes.values())
