@@ -167,12 +167,12 @@ class Round:
     def changed_value(self, form: Form, record: Record) -> tuple[str, Record]:
         """What to type for another value, and the record that this gives."""
         kind, in_header = record.kind
-        if kind == "lines":
-            return form.fields["value"].replace("line 2", "other"), replace(record, value=record.value.replace(b"line 2", b"other"))
         if kind in SCHEMA_KINDS:
             value = self.generator.serialized(kind, in_header, "value", "new", [])
             return '{"id": "new"}', replace(record, value=value.replace(b'": "', b'":"'))
         form.fields["value-schema"] = ""
+        if kind == "lines":
+            return form.fields["value"].replace("line 2", "other"), replace(record, value=record.value.replace(b"line 2", b"other"))
         return "new", replace(record, value=b"new")
 
     def edit(self) -> None:
