@@ -32,7 +32,7 @@ impl Broker {
 
     fn start_with(options: &[&str], log: Stdio) -> Self {
         let process = support::Ephemeral::start(|command| command.args(options).stderr(log));
-        let address = process.ready["listeners"]["PLAINTEXT"]
+        let address = process.ready["bootstrap_servers"]
             .as_str()
             .unwrap()
             .to_owned();
