@@ -27,6 +27,9 @@ mod recent_hits;
 
 /// The kernel reads ahead in larger steps than this, so a window whose probes all hit is cached.
 const PROBE_STEP: u64 = 128 * 1024;
+/// Bytes that a thread requests from the disk at a time, which cloud volumes count as one operation. The kernel's own
+/// read-ahead starts small in each file, and would use up a volume's IOPS before its bandwidth.
+const DISK_READ: u64 = 256 * 1024;
 
 /// Loads cold data from disk, with bounded concurrency.
 pub struct ColdReads {
@@ -163,13 +166,26 @@ impl Loader {
     async fn load(&self, file: &Arc<dyn File>, position: u64, len: u64) -> io::Result<()> {
         let _permit = self.permits.acquire().await.map_err(io::Error::other)?;
         let (file, null) = (Arc::clone(file), Arc::clone(&self.null));
-        spawn::blocking(move || match file.fd() {
-            Some(fd) => platform::current().load(fd, position, len, &null),
-            None => Ok(()),
-        })
-        .await
-        .map_err(io::Error::other)?
+        let loading = spawn::blocking(move || load_window(&*file, position, len, &null));
+        loading.await.map_err(io::Error::other)?
     }
+}
+
+/// Blocks until the window is in the page cache.
+fn load_window(file: &dyn File, position: u64, len: u64, null: &StdFile) -> io::Result<()> {
+    let Some(fd) = file.fd() else { return Ok(()) };
+    let platform = platform::current();
+    if !file.tells_cached() {
+        // It is probably cached.
+        return platform.load(fd, position, len, null);
+    }
+    let end = position + len;
+    for at in (position..end).step_by(DISK_READ as usize) {
+        let len = DISK_READ.min(end - at);
+        platform.prefetch(fd, at, len);
+        platform.load(fd, at, len, null)?;
+    }
+    Ok(())
 }
 
 fn is_resident(file: &dyn File, position: u64, len: u64) -> io::Result<bool> {

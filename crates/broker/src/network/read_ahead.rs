@@ -4,8 +4,8 @@
 //! the next partition, and while the client processes it. After a response has missed the page cache, background tasks
 //! load the rest of it, and then what the client will probably fetch next.
 //!
-//! Each task loads one window at a time with ordinary reads. That keeps the queue of the disk short, which matters
-//! because the writes of producers wait in the same queue.
+//! Each task has one read under way at a time. That keeps the queue of the disk short, which matters because the writes
+//! of producers wait in the same queue.
 
 use std::collections::VecDeque;
 use std::fmt;
