@@ -191,7 +191,8 @@ def curl_logs_in_to_the_registry_and_the_console(context: Context) -> None:
     path = "/subjects/orders-value/versions"
 
     def registers(number: int) -> bool:
-        return site.curl(alice, number, path, "--negotiate", *SCHEMA).body == '{"id":1}'
+        answer = site.curl(alice, number, path, "--negotiate", *SCHEMA)
+        return answer.status == 200 and json.loads(answer.body)["id"] == 1
 
     for number in site.nodes:
         assert_eventually(partial(registers, number), "a schema", pause_s=1)
