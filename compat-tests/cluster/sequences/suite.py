@@ -53,12 +53,10 @@ def short_sequences(context: Context) -> None:
     play_all(context, {f"seed {seed}": generate(seed, QUICK_STEPS) for seed in QUICK_SEEDS}, QUICK_BOUND_S, jobs=1)
 
 
-@LONG.case
+@QUICK.case
 def regressions(context: Context) -> None:
     """Sequences that have once failed."""
-    if context.options.sequence:
-        raise Skip("--sequence names another one")
-    play_all(context, {name: Sequence.parse(text) for name, text in REGRESSIONS.items()}, BOUND_S, context.options.jobs)
+    play_all(context, {name: Sequence.parse(text) for name, text in REGRESSIONS.items()}, QUICK_BOUND_S, jobs=2)
 
 
 @LONG.case
