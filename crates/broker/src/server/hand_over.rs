@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use ottla_config::key_name;
 use ottla_protocol::ids::{BrokerId, Timestamp, TopicPartition};
+use ottla_quorum::DIR_NAME;
 use ottla_storage::LogDirError;
 use ottla_storage::fs::{Fs, write_atomically};
 use ottla_storage::log_dir::DirName;
@@ -37,7 +38,6 @@ mod voter;
 
 pub(crate) use hand_back::{HandedBack, hand_back};
 pub(crate) use import::import_metadata;
-pub(super) use voter::remove_raft_files;
 pub(crate) use voter::{Survivor, leave_quorum, recover_quorum};
 
 /// File with the settings of an exported controller, in its data directory.
@@ -199,7 +199,7 @@ pub fn export_metadata(
         }
     }
     log.complete(now).map_err(failed)?;
-    voter::remove_raft_files(&**fs, &config.metadata_log_dir().join(METADATA_DIR))?;
+    remove_raft_files(&**fs, &config.metadata_log_dir().join(METADATA_DIR))?;
     Ok(handed_over)
 }
 
@@ -230,7 +230,7 @@ pub fn make_standalone(
     });
     let log = (node.log).hand_over(node.dirs.identity().voters(), records);
     log.complete(now).map_err(failed)?;
-    voter::remove_raft_files(&**fs, &config.metadata_log_dir().join(METADATA_DIR))?;
+    remove_raft_files(&**fs, &config.metadata_log_dir().join(METADATA_DIR))?;
     Ok(handed_over)
 }
 
@@ -389,4 +389,21 @@ fn voter(controller: &NewController, listener: &str) -> Voter {
             max_supported_version: 1,
         },
     }
+}
+
+/// Delete the Raft files in `dir`, all at once as far as a start can tell.
+pub(super) fn remove_raft_files(fs: &dyn Fs, dir: &Path) -> Result<(), HandOverError> {
+    let (files, doomed) = (dir.join(DIR_NAME), dir.join(format!("{DIR_NAME}.deleted")));
+    let remove = |path: &Path| match fs.stat(path)? {
+        Some(_) => fs.remove_dir(path),
+        None => Ok(()),
+    };
+    let removed = remove(&doomed).and_then(|()| {
+        if fs.stat(&files)?.is_some() {
+            fs.rename(&files, &doomed)?;
+            fs.sync_dir(dir)?;
+        }
+        remove(&doomed)
+    });
+    removed.map_err(|error| io_failed(&files, error))
 }

@@ -12,8 +12,10 @@ use ottla_storage::inspect::journal;
 use super::import::{SCRATCH, read_own_log, with_scratch};
 use super::kafka_files::KafkaFiles;
 use super::stale_raft_files::RaftFiles;
-use super::voter::{leave_quorum, remove_raft_files};
-use super::{HandOverError, HandedOver, StoppedNode, io_failed, lock_dirs, refused};
+use super::voter::leave_quorum;
+use super::{
+    HandOverError, HandedOver, StoppedNode, io_failed, lock_dirs, refused, remove_raft_files,
+};
 use crate::config::BrokerConfig;
 use crate::metadata::format::METADATA_DIR;
 use crate::metadata::kafka_release::rollback_warnings;

@@ -11,9 +11,9 @@ use ottla_storage::fs::{EntryKind, Fs};
 use ottla_storage::log_dir::{LogDir, LogDirError};
 use ottla_storage::meta_properties::{self, MetaProperties};
 
-use super::voter::remove_raft_files;
 use super::{
-    HandOverError, HandedOver, StoppedNode, io_failed, lock_dirs, records_of, refused, summary,
+    HandOverError, HandedOver, StoppedNode, io_failed, lock_dirs, records_of, refused,
+    remove_raft_files, summary,
 };
 use crate::config::BrokerConfig;
 use crate::metadata::format::METADATA_DIR;

@@ -14,8 +14,7 @@ use ottla_storage::fs::{Fs, read_small, write_atomically};
 
 use super::import::{Source, read_controller, with_scratch};
 use super::kafka_files::KafkaFiles;
-use super::voter::remove_raft_files;
-use super::{HandOverError, io_failed, lock_dirs, records_of, refused};
+use super::{HandOverError, io_failed, lock_dirs, records_of, refused, remove_raft_files};
 use crate::config::{BrokerConfig, Endpoint};
 use crate::metadata::format::METADATA_DIR;
 use crate::metadata::quorum_state::QuorumState;

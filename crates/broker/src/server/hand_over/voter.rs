@@ -1,17 +1,16 @@
 //! Commands on a stopped voter: it leaves its quorum, or starts a new one after the majority is lost.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use ottla_protocol::ids::Timestamp;
-use ottla_quorum::{DIR_NAME, Summary};
+use ottla_quorum::Summary;
 use ottla_storage::backup::restored;
 use ottla_storage::fs::{Fs, remove_if_exists};
 use ottla_storage::own_files::LATE_REPLICAS;
 
 use super::kafka_files::KafkaFiles;
 use super::stale_raft_files::RaftFiles;
-use super::{HandOverError, StoppedNode, io_failed, lock_dirs, refused};
+use super::{HandOverError, StoppedNode, io_failed, lock_dirs, refused, remove_raft_files};
 use crate::config::BrokerConfig;
 use crate::metadata::format::METADATA_DIR;
 use crate::metadata::image::MetadataImage;
@@ -165,21 +164,4 @@ fn give_up_witnesses(
         let list = dir.join(LATE_REPLICAS);
         remove_if_exists(fs, &list).map_err(|error| io_failed(&list, error))
     })
-}
-
-/// Delete the Raft files in `dir`, all at once as far as a start can tell.
-pub(in crate::server) fn remove_raft_files(fs: &dyn Fs, dir: &Path) -> Result<(), HandOverError> {
-    let (files, doomed) = (dir.join(DIR_NAME), dir.join(format!("{DIR_NAME}.deleted")));
-    let remove = |path: &Path| match fs.stat(path)? {
-        Some(_) => fs.remove_dir(path),
-        None => Ok(()),
-    };
-    let removed = remove(&doomed).and_then(|()| {
-        if fs.stat(&files)?.is_some() {
-            fs.rename(&files, &doomed)?;
-            fs.sync_dir(dir)?;
-        }
-        remove(&doomed)
-    });
-    removed.map_err(|error| io_failed(&files, error))
 }
