@@ -2,6 +2,7 @@
 
 import multiprocessing
 import os
+import re
 import subprocess
 from dataclasses import replace
 from pathlib import Path
@@ -183,18 +184,32 @@ def faults_of_the_schedule_are_found(_context: Context) -> None:
 @SUITE.case
 def a_change_selects_what_it_can_break(_context: Context) -> None:
     """Pages, tests, features with long suites, code that all requests pass, and a suite that another one imports from."""
-    for paths, expected in (("", ""), ("README.md", "documentation"), ("docs/limits.md docs/backup.md", "tests backup documentation"),
+    for paths, expected in (("", ""), ("CHANGELOG.md", "documentation"), ("docs/limits.md docs/backup.md", "tests backup service-unit documentation"),
                             ("crates/storage/src/backup/tests.rs tests/src/lib.rs", "clippy tests"),
-                            ("crates/security/src/security/sasl/gssapi/keytab.rs", "clippy tests active-directory kerberos"),
+                            ("crates/security/src/security/sasl/gssapi/keytab.rs", "clippy tests active-directory group-denials kerberos"),
                             ("crates/metadata/src/metadata/healing.rs", "clippy tests balancing full-disks healing sequences rebalance"),
                             ("crates/broker/src/network/connection.rs", "clippy tests gate"),
                             ("deploy/python/ottla/__init__.py", "scripts in-tests in-tests-long"), ("docs/helm.md", "helm documentation"),
                             ("compat-tests/broker/torture/suite.py", "scripts torture")):
         found = changes.touched(paths.split())
-        assert found == expected.split(), f"{paths}: {found}"
+        assert sorted(found) == sorted(expected.split()), f"{paths}: {found}"
     for path, expected in (("compat-tests/clients/logins/kerberos.py", "kerberos"), ("compat-tests/documentation/page.py", "moving-in"),
-                           ("crates/broker/src/server/hand_over/take_over.rs", "moving-in")):
+                           ("crates/broker/src/server/hand_over/take_over.rs", "moving-in"), ("crates/cli/src/cli/config/move_in.rs", "moving-in"),
+                           ("crates/storage/src/log/shared_flush.rs", "power-cuts"), ("crates/cli/src/cli/log/repair.rs", "power-cuts"),
+                           ("crates/broker/src/handlers/share_fetch.rs", "share-groups"), ("crates/cli/src/cli/stand_in/acls.rs", "drop-in-tools"),
+                           ("crates/cli/src/cli/quorum.rs", "quorum"), ("crates/quorum/src/lib.rs", "sequences")):
         assert expected in changes.touched([path]), path
+
+
+@SUITE.case
+def a_page_selects_the_rust_tests_that_read_it(_context: Context) -> None:
+    """The pages are found in the tests' sources, so a new one needs a rule."""
+    reads = re.compile(r'(?:include_str!|read|keep_current)\("[./]*(?:docs/)?([\w-]+\.md)"')
+    names = {name for file in (ROOT.parent / "crates").rglob("*.rs") for name in reads.findall(file.read_text())}
+    assert {"README.md", "problems.md", "data-directory.md"} <= names, names
+    for name in names:
+        page = name if name == "README.md" else f"docs/{name}"
+        assert "tests" in changes.touched([page]), page
 
 
 @SUITE.case
