@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use ottla_storage::fs::File;
 use ottla_storage::read::FileRange;
-use tokio::sync::Semaphore;
+use tokio::sync::{AcquireError, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
 use crate::computation::spawn;
@@ -144,6 +144,11 @@ impl ColdReads {
 }
 
 impl Loader {
+    /// Wait until [`Self::read_ahead`] may be called. Its probe already starts a read, so it needs the permit too.
+    pub(super) async fn read_ahead_permit(&self) -> Result<SemaphorePermit<'_>, AcquireError> {
+        self.read_ahead_permits.acquire().await
+    }
+
     /// Load a window that no client waits for yet, unless it is cached. `on_miss` is called before it is loaded.
     pub(super) async fn read_ahead(
         &self,
@@ -152,9 +157,6 @@ impl Loader {
         len: u64,
         on_miss: impl FnOnce(),
     ) -> io::Result<()> {
-        // The probe already starts a read, so it needs the permit too.
-        let permit = self.read_ahead_permits.acquire().await;
-        let _permit = permit.map_err(io::Error::other)?;
         if is_resident(&**file, position, len)? || !file.tells_cached() {
             return Ok(());
         }

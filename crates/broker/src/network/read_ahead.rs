@@ -112,7 +112,8 @@ impl fmt::Debug for ReadAhead {
 
 /// One task. It ends when it is far enough ahead.
 async fn load(shared: Arc<Mutex<State>>, loader: Arc<Loader>) {
-    loop {
+    // The permit comes first, so that a connection that closes meanwhile leaves no reads in the queue.
+    while let Ok(_permit) = loader.read_ahead_permit().await {
         let Some(window) = lock(&shared).next_or_end_task() else {
             return;
         };
@@ -212,6 +213,10 @@ mod tests {
     use ottla_storage::fs::{Fs, OpenMode, OsFs};
 
     use super::*;
+    use crate::clock::SystemClock;
+    use crate::config::BrokerConfig;
+    use crate::network::cold_read::ColdReads;
+    use crate::telemetry::Telemetry;
 
     fn file(dir: &tempfile::TempDir, name: usize, len: u64) -> Arc<dyn File> {
         let file = OsFs.open(&dir.path().join(name.to_string()), OpenMode::Create);
@@ -290,6 +295,27 @@ mod tests {
         let beyond = places(50 * WINDOW);
         assert_eq!(beyond[..4], [(50, 0), (0, 1), (51, 0), (1, 1)]);
         assert_eq!(beyond.len() as u64, MAX_AHEAD / WINDOW);
+    }
+
+    #[tokio::test]
+    async fn a_closed_connection_leaves_no_reads_in_the_queue() {
+        let dir = tempfile::tempdir().unwrap();
+        let telemetry = Telemetry::new(&BrokerConfig::default(), Arc::new(SystemClock));
+        let cold_reads = ColdReads::new(2, Arc::new(telemetry)).unwrap();
+        let loader = cold_reads.loader();
+        let busy = loader.read_ahead_permit().await.unwrap();
+        let (file, ahead) = (file(&dir, 0, 100 * WINDOW), ReadAhead::default());
+        ahead.plan(&[&range(&file, 0, WINDOW)]);
+        ahead.reach(WINDOW, loader);
+        let state = Arc::clone(ahead.0.get().unwrap());
+        tokio::task::yield_now().await;
+        drop(ahead);
+        assert_eq!(Arc::strong_count(&file), 1);
+        drop(busy);
+        while lock(&state).tasks > 0 {
+            tokio::task::yield_now().await;
+        }
+        assert!(lock(&state).loaded.is_empty());
     }
 
     #[test]
