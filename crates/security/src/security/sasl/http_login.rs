@@ -21,6 +21,7 @@ use super::oauthbearer::{OAuthBearerSaslServer, RefreshingJwks, TokenError};
 use super::scram::ScramSaslServer;
 use super::verifiers::Verifiers;
 use super::{AuthenticationError, LoginError, plain};
+use crate::clock::{Clock, SystemClock};
 use crate::computation::spawn;
 use crate::config::{SaslListener, SaslMechanism};
 use crate::lock::lock;
@@ -30,6 +31,8 @@ use crate::telemetry::http::CHALLENGE;
 pub use error::{HttpLoginError, Refusal};
 
 mod error;
+#[cfg(test)]
+mod tests;
 
 const MAX_REMEMBERED: usize = 10_000;
 /// Passwords that are salted at the same time.
@@ -43,6 +46,7 @@ pub struct HttpLogin {
     /// Digests of SCRAM credentials with their passwords. A credential that is changed or removed matches none any more.
     verified: Mutex<HashSet<[u8; 32]>>,
     salting: Arc<Semaphore>,
+    started: Timestamp,
 }
 
 /// Who has sent a request.
@@ -114,6 +118,7 @@ impl HttpLogin {
             verifiers: Arc::default(),
             verified: Mutex::default(),
             salting: Arc::new(Semaphore::new(MAX_SALTING)),
+            started: SystemClock.now(),
         }
     }
 
@@ -131,6 +136,12 @@ impl HttpLogin {
         self.verifiers.kerberos.as_ref()?.missing_http_principal()
     }
 
+    /// Beside other mechanisms, it takes a key for HTTP. Clients prefer Negotiate, and many do not fall back to a password
+    /// if it fails.
+    fn offers_negotiate(&self) -> bool {
+        self.has_only_kerberos() || self.missing_http_principal().is_none()
+    }
+
     /// The values of `WWW-Authenticate` for a client that has to log in.
     pub async fn challenges(&self) -> &'static [&'static str] {
         let Some(acceptor) = &self.verifiers.kerberos else {
@@ -139,11 +150,10 @@ impl HttpLogin {
         acceptor.refresh_keys().await;
         if self.has_only_kerberos() {
             &[NEGOTIATE]
-        } else if self.missing_http_principal().is_some() {
-            // Clients prefer Negotiate, and many do not fall back to a password if it fails.
-            &[CHALLENGE]
-        } else {
+        } else if self.offers_negotiate() {
             &[NEGOTIATE, CHALLENGE]
+        } else {
+            &[CHALLENGE]
         }
     }
 
@@ -187,7 +197,10 @@ impl HttpLogin {
         let acceptor = self.verifiers.kerberos.as_ref();
         let acceptor = acceptor.ok_or(HttpLoginError::Header)?;
         acceptor.refresh_keys().await;
-        let (user, reply) = acceptor.negotiate(token, now)?;
+        if !self.offers_negotiate() {
+            return Err(HttpLoginError::NegotiateOff);
+        }
+        let (user, reply) = acceptor.negotiate(token, self.started, now)?;
         let reply = reply.map(|token| format!("{NEGOTIATE} {}", STANDARD.encode(token)));
         Ok(HttpClient {
             principal: Principal::user(&user),

@@ -37,6 +37,8 @@ pub struct Acceptor {
 #[derive(Debug)]
 pub(in crate::security::sasl) struct Context {
     pub(super) user: String,
+    /// The time in its authenticator, in microseconds.
+    time: i64,
     /// The key of the wrap tokens.
     pub(super) key: Key,
     pub(super) own_sequence: u32,
@@ -87,13 +89,20 @@ impl Acceptor {
     }
 
     /// Check the token of HTTP Negotiate. Returns the user, and the token for the response.
+    ///
+    /// The replay cache lacks the logins before `started`, so tokens of that time are refused (RFC 4120, section 3.2.3).
+    /// A listener can accept them, because there a client goes on to prove that it has the session key.
     pub(in crate::security::sasl) fn negotiate(
         &self,
         token: &[u8],
+        started: Timestamp,
         now: Timestamp,
     ) -> Result<(String, Option<Vec<u8>>), KerberosError> {
         let offer = NegTokenInit::parse(token)?;
         let (context, reply) = self.accept(Protocol::Http, offer.token, now)?;
+        if context.time.div_euclid(1000) < started.0 {
+            return Err(KerberosError::BeforeStart);
+        }
         Ok((context.user, offer.response(reply)))
     }
 
@@ -133,6 +142,7 @@ impl Acceptor {
         }
         let context = Context {
             user,
+            time,
             key,
             own_sequence,
             client_sequence: authenticator

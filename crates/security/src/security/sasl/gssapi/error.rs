@@ -54,6 +54,10 @@ pub enum KerberosError {
         "this user has filled the replay cache, and the token is too old to tell it from a replay: log in less often, and check the clocks"
     )]
     PossibleReplay,
+    #[error(
+        "the token is from before this node's start: it is a replay, or the client's clock is behind"
+    )]
+    BeforeStart,
     #[error("the replay cache is full with the recent logins of {0} different clients")]
     TooManyClients(usize),
     #[error("the client's wrap token has a wrong sequence number")]

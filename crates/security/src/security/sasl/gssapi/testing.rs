@@ -219,7 +219,9 @@ pub fn exchange(
 
 /// The user who has sent this token of HTTP Negotiate. `now` is in seconds.
 pub fn negotiate(acceptor: &Acceptor, token: &[u8], now: i64) -> Result<String, KerberosError> {
-    Ok(acceptor.negotiate(token, Timestamp(now * 1000))?.0)
+    Ok(acceptor
+        .negotiate(token, Timestamp(0), Timestamp(now * 1000))?
+        .0)
 }
 
 /// Reads the bytes as a keytab, as a `krb5.conf`, and as rules with a name in their last line.

@@ -373,7 +373,7 @@ fn negotiate_answers_in_the_clients_form_and_refuses_ntlm_and_replays() {
     const OF_WINDOWS: &[u8] = &[0x2a, 0x86, 0x48, 0x82, 0xf7, 0x12, 1, 2, 2];
     const NTLM: &[u8] = &[0x2b, 6, 1, 4, 1, 0x82, 0x37, 2, 2, 10];
     let acceptor = acceptor("");
-    let negotiate = |token: &[u8]| acceptor.negotiate(token, Timestamp(NOW * 1000));
+    let negotiate = |token: &[u8]| acceptor.negotiate(token, Timestamp(0), Timestamp(NOW * 1000));
     for first in [KERBEROS, OF_WINDOWS] {
         let token = alice().spnego_token(&[first, NTLM]);
         let completed = [b"\xa1\x14\x30\x12\xa0\x03\x0a\x01\0\xa1\x0b\x06\x09", first].concat();

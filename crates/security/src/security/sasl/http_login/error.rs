@@ -11,6 +11,8 @@ use crate::security::sasl::oauthbearer::strimzi::StrimziError;
 pub enum HttpLoginError {
     #[error("the header Authorization is malformed, or its scheme is not enabled")]
     Header,
+    #[error("Negotiate is off, because the keytab has no key for HTTP")]
+    NegotiateOff,
     #[error("the user or the password is wrong")]
     Password,
     #[error("the token's signing key is unknown")]
@@ -49,7 +51,7 @@ impl HttpLoginError {
             Self::Login(
                 LoginError::Groups(error) | LoginError::Strimzi(StrimziError::Groups(error)),
             ) => unauthorized(&format!("The token is refused: {error}")),
-            Self::Login(LoginError::Kerberos(_)) => {
+            Self::NegotiateOff | Self::Login(LoginError::Kerberos(_)) => {
                 unauthorized("Authentication with Kerberos failed. The broker's log has the cause")
             }
             Self::UnknownKey => unauthorized(
