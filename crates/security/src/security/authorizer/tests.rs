@@ -224,8 +224,8 @@ fn no_client_with_unknown_groups_passes_a_denial_unnoticed() {
         ("groups", "warn", &delegated, false, false),
         ("groups", "allow", &delegated, false, false),
         ("groups", "deny", &of_admin, true, false),
-        ("", "warn", &bob, true, false),
-        ("", "warn", &delegated, true, false),
+        ("", "warn", &bob, true, true),
+        ("", "warn", &delegated, true, true),
     ] {
         let config = BrokerConfig::with_overrides([
             ("authorizer.class.name", CLASS),

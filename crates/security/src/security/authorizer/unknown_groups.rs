@@ -62,8 +62,7 @@ impl UnknownGroupsPolicy {
         let acls = &image.acls;
         let is_watched = acls.denies_groups()
             && subject.principal.group_lines().is_none()
-            && self.chosen == UnknownGroups::Warn
-            && self.cluster_has_groups(image);
+            && self.chosen == UnknownGroups::Warn;
         if !is_watched {
             return;
         }
