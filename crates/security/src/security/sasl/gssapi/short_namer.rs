@@ -55,6 +55,13 @@ impl ShortNamer {
                 "they are only for names like USER@REALM and USER/HOST@REALM",
             ));
         }
+        // Samba ignores these spaces when it looks up an account, but keeps them in the ticket.
+        let is_padded = |part: &String| part.trim() != part || part.contains("  ");
+        if name.parts.iter().any(is_padded) {
+            return Err(refused(
+                "with a leading, trailing or double space, a user could escape the ACLs for its name",
+            ));
+        }
         let user = self.rules.iter().find_map(|rule| match rule {
             Some(rule) => Some((rule.apply(name)?, rule.case)),
             None => (name.realm == self.default_realm).then(|| (name.parts[0].clone(), Case::Kept)),
@@ -192,6 +199,10 @@ mod tests {
             ),
             ("RULE:[1:$1]s/.*//,DEFAULT", "alice@HOME", None),
             ("DEFAULT", "prüfer@HOME", Some("prüfer")),
+            ("DEFAULT", "ann lee@HOME", Some("ann lee")),
+            ("DEFAULT", "ann  lee@HOME", None),
+            ("DEFAULT", " alice@HOME", None),
+            ("RULE:[1:$1]/L", "alice @HOME", None),
             ("RULE:[1:$1]/L", "PRÜFER@HOME", Some("prüfer")),
             ("RULE:[1:$1](\\w+)", "prüfer@HOME", None),
             ("RULE:[1:$1]/L,DEFAULT", "\u{212a}afka@HOME", None),
