@@ -19,7 +19,7 @@ CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 PARTITIONERS = ("consistent_random", "murmur2_random", "fnv1a_random")
 # How the headers of a dead letter begin, and whether its partition is binary.
 ORIGINS = (("kafka_dlt-original-", True), ("kafka_original-", True), ("x-original-", True),
-           ("__connect.errors.", False), ("__streams.errors.", False), ("__dlq.errors.", False))
+           ("__connect.errors.", False), ("__streams.errors.", False), ("__dlq.errors.", False), ("dead-letter-", False))
 
 
 def same(found: list[Record], expected: list[Record]) -> None:
@@ -254,6 +254,25 @@ class Round:
         assert not is_sent and "Warning" in form.text() and not self.news(self.topic), form.text()
         form.send()
         assert len(self.news(self.topic)) == 1
+
+    def added_partitions(self) -> None:
+        keys = [Record(f"key-{number}".encode(), b"v", []) for number in range(6)]
+        old = self.fill(self.topic, keys)
+        self.counts[self.topic] += 4
+        self.ottla("topic", "alter", self.topic, "--partitions", self.counts[self.topic])
+        # New producers know the new partitions at once.
+        self.producers.clear()
+        new = self.fill(self.topic, keys)
+        assert any(one.partition != other.partition for one, other in zip(old, new))
+        for one, other in zip(old, new):
+            values = [other] if one.partition == other.partition else sorted((one, other), key=lambda it: it.timestamp)
+            while values:
+                form = self.form("write", self.topic)
+                is_sent = form.submit(key=one.key.decode(), key_schema="", null="on")
+                assert is_sent == (len(values) == 1), form.text()
+                if not is_sent:
+                    form.send()
+                same(self.news(self.topic), [replace(values.pop(), value=None)])
 
     def large_record(self) -> None:
         random = self.random

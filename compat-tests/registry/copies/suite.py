@@ -78,6 +78,12 @@ def by_key(context: Context) -> None:
 
 
 @SUITE.case
+def added_partitions(context: Context) -> None:
+    """A key with values in two partitions gets a warning, and then a tombstone in each."""
+    check(context, "added_partitions", range(3))
+
+
+@SUITE.case
 def large_record(context: Context) -> None:
     """It fits into its topic only because its producer has compressed it, with each codec in turn."""
     check(context, "large_record", range(4))

@@ -3,17 +3,18 @@
 use super::producer::RecordHeaders;
 
 /// How the headers for the original topic and partition begin: those of Spring's two recoverers and of its Cloud Stream,
-/// of Connect, of Streams, and of share groups.
-const ORIGINS: [&str; 6] = [
+/// of Connect, of Streams, of share groups, and of Quarkus.
+const ORIGINS: [&str; 7] = [
     "kafka_dlt-original-",
     "kafka_original-",
     "x-original-",
     "__connect.errors.",
     "__streams.errors.",
     "__dlq.errors.",
+    "dead-letter-",
 ];
 /// How the headers about a failure begin. Applications have their own with `x-original-` and `x-exception-`.
-const FAILURES: [&str; 14] = [
+const FAILURES: [&str; 15] = [
     "kafka_dlt-",
     "kafka_original-",
     "kafka_exception-",
@@ -28,6 +29,7 @@ const FAILURES: [&str; 14] = [
     "__connect.errors.",
     "__streams.errors.",
     "__dlq.errors.",
+    "dead-letter-",
 ];
 
 /// Where a record was when its processing failed.

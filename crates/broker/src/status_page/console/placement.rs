@@ -3,7 +3,7 @@
 //! That takes a look at the topic, so it is decided when a form arrives. The result is kept among the form's values, from
 //! which [`with_options`] completes the command.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_protocol::partitioner::Partitioner;
@@ -178,7 +178,9 @@ impl Route<'_> {
         let sample = self.sample_of_destination();
         // Both need the very partition of the key, which no partitioner may give.
         if (record.is_tombstone || sample.follows_neither())
-            && let Some(partition) = record.key.and_then(|it| self.partition_of(it))
+            && let Some(partition) = record
+                .key
+                .and_then(|it| self.partition_of(it, record.is_tombstone))
         {
             return Found::Partition(partition);
         }
@@ -219,19 +221,35 @@ impl Route<'_> {
         })
     }
 
-    /// The partition of the destination that has this key, if a short search finds it in exactly one.
-    fn partition_of(&self, key: &[u8]) -> Option<i64> {
+    /// The partition of the destination that has the newest value of this key, if a short search finds the key. After
+    /// partitions were added, it can have values in several, of which a tombstone deletes only one.
+    fn partition_of(&mut self, key: &[u8], is_tombstone: bool) -> Option<i64> {
         let hex = String::from_iter(key.iter().map(|byte| format!("{byte:02x}")));
         let line = reading(self.session, self.to, usize::MAX)?.option("key", format!("0x{hex}"));
         let found = self.session.glance(self.to, &line, self.limit)?;
         let found = found
             .iter()
             .filter(|it| it.part(Side::Key).as_deref() == Some(key));
-        let partitions = BTreeSet::from_iter(found.filter_map(|it| Some(it.place()?.0)));
-        partitions
-            .first()
-            .copied()
-            .filter(|_| partitions.len() == 1)
+        let mut last = BTreeMap::new();
+        for record in found {
+            let has_value = record.part(Side::Value).is_some();
+            last.insert(
+                record.place()?.0,
+                (has_value, record.0["timestamp"].as_i64()),
+            );
+        }
+        let (&newest, _) = last.iter().max_by_key(|(_, state)| **state)?;
+        let with_value = last.iter().filter(|(_, (has_value, _))| *has_value);
+        let with_value = Vec::from_iter(with_value.map(|(partition, _)| partition.to_string()));
+        if is_tombstone && with_value.len() > 1 {
+            self.warning = format!(
+                "This key has values in the partitions {} of {}. The tombstone goes to partition {newest}, which has \
+                 the newest one, so write one more for each of the others.",
+                with_value.join(", "),
+                self.to
+            );
+        }
+        Some(newest)
     }
 }
 
