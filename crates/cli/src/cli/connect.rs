@@ -1,7 +1,7 @@
 //! What the commands that talk to a cluster have in common: the flags of the connection, the runtime, errors and exit codes.
 
 use std::future::Future;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::time::Duration;
@@ -217,7 +217,9 @@ async fn connect(config: ClientConfig, wait: Option<Duration>) -> Result<Client,
 pub fn notice(text: &str) {
     if surroundings::console(|_, printed| printed.notices.push(text.to_owned())).is_none() {
         progress::clear_line();
-        eprintln!("ottla: {}", printable(text));
+        // The command may outlast its terminal.
+        let line = format!("ottla: {}\n", printable(text));
+        let _ = io::stderr().write_all(line.as_bytes());
     }
 }
 

@@ -7,6 +7,7 @@ use clap::{Args, ValueEnum};
 use ottla_protocol::compression::Compression;
 use ottla_protocol::partitioner::Partitioner;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 
 use super::connect::{self, CommandError, ConnectArgs};
 use super::escapes::unescape;
@@ -32,6 +33,8 @@ mod schemas;
 
 /// How long records wait for others to share their batch.
 const LINGER: Duration = Duration::from_millis(5);
+/// How long a signal may take to arrive that has also ended the program before this one in a pipeline.
+const SIGNAL_DELAY: Duration = Duration::from_millis(100);
 /// Size of the pieces in which standard input is read, and how many are read ahead.
 const PIECE: usize = 256 << 10;
 const PIECES: usize = 8;
@@ -290,6 +293,10 @@ async fn write(
             }
             () = shutdown.requested() => return Ok(()),
         }
+    }
+    // Ctrl-C cuts the input off anywhere, and a part of a line must not become a record.
+    if splitter.pending() > 0 && timeout(SIGNAL_DELAY, shutdown.requested()).await.is_ok() {
+        return Ok(());
     }
     if let Some((line, rest)) = documents.finish() {
         format.append_json(producer, &rest, line, SystemClock.now())?;

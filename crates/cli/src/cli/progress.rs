@@ -19,7 +19,7 @@ static IS_SHOWN: AtomicBool = AtomicBool::new(false);
 /// Remove the progress line, if there is one, before other output.
 pub(super) fn clear_line() {
     if IS_SHOWN.swap(false, Ordering::Relaxed) {
-        eprint!("\r\x1b[K");
+        let _ = write!(stderr(), "\r\x1b[K");
     }
 }
 
@@ -56,7 +56,9 @@ impl Progress {
         if now >= self.next {
             self.next = now + INTERVAL;
             IS_SHOWN.store(true, Ordering::Relaxed);
-            eprint!("\r{}\x1b[K", line(records, bytes, now - self.start, share));
+            let line = line(records, bytes, now - self.start, share);
+            // The work may outlast the terminal.
+            let _ = write!(stderr(), "\r{line}\x1b[K");
             let _ = stderr().flush();
         }
     }

@@ -34,9 +34,13 @@ impl Running {
         }
     }
 
+    fn gets(&self, signal: Signal) {
+        kill(Pid::from_raw(self.process.id().try_into().unwrap()), signal).unwrap();
+    }
+
     /// Sends one signal. The command must end with these words, long before it would give up by itself.
     fn ends_on(mut self, signal: Signal, words: &str) {
-        kill(Pid::from_raw(self.process.id().try_into().unwrap()), signal).unwrap();
+        self.gets(signal);
         self.comes_to_say(words);
         assert_eq!(self.process.wait().unwrap().code(), Some(130));
     }
@@ -63,6 +67,60 @@ fn produce_names_a_refusal_that_it_retries_and_counts_its_records() {
     drop(produce.process.stdin.take());
     produce.comes_to_say("still trying: wide-");
     produce.ends_on(Signal::SIGTERM, "(records written: 0)");
+}
+
+#[test]
+fn produce_leaves_out_a_line_that_a_signal_has_cut_off() {
+    let broker = Broker::start();
+    broker.ok("topic create t -p 1", "");
+    let reader = broker.follow("consume t -f");
+    for _ in 0..10 {
+        let mut produce = broker.follow("produce t");
+        produce.reads("whole\npart");
+        reader.prints("whole");
+        // As in a pipeline, the signal and the end of the input arrive together.
+        produce.gets(Signal::SIGSTOP);
+        produce.gets(Signal::SIGINT);
+        drop(produce.process.stdin.take());
+        produce.ends_on(Signal::SIGCONT, "(records written: 1)");
+    }
+}
+
+#[test]
+fn a_restore_outlasts_its_terminal_and_says_how_to_undo_its_changes() {
+    let broker = Broker::with_faults();
+    broker.ok("topic create t -p 1", "");
+    broker.ok("produce t", "no key\n");
+    // Compaction must not remove the record before the backup.
+    let compact = "--config cleanup.policy=compact";
+    broker.ok(
+        &format!("topic alter t {compact} --config min.compaction.lag.ms=1d"),
+        "",
+    );
+    let dir = tempfile::tempdir().unwrap();
+    let backups = dir.path().to_str().unwrap();
+    let data = broker.process.ready["nodes"][0]["log_dirs"][0]
+        .as_str()
+        .unwrap();
+    let data = format!("log.dirs={data}");
+    let (code, _, errors) = broker.run(&["backup", backups, "--override", &data], b"");
+    assert_eq!(code, 0, "{errors}");
+    broker.fault("add refuse --error NOT_ENOUGH_REPLICAS --times 100000");
+    let line = format!("restore {backups} --topic t --as copy");
+
+    let restore = broker.follow(&line);
+    restore.comes_to_say(&format!("run `ottla topic alter copy {compact}`"));
+    restore.comes_to_say("fewer replicas are in sync");
+    restore.gets(Signal::SIGHUP);
+    restore.ends_on(Signal::SIGINT, "(records written: 0)");
+
+    let killed = broker.follow(&line);
+    killed.comes_to_say("then set back to compact");
+    killed.comes_to_say("fewer replicas are in sync");
+    drop(killed);
+    broker
+        .follow(&line)
+        .comes_to_say("warning: copy is not compacted");
 }
 
 #[test]

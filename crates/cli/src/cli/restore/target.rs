@@ -12,8 +12,9 @@ use super::demand::Demand;
 use super::records;
 use super::source::Source;
 use crate::cli::configs::{self, Change, OF_TOPIC, TOPIC};
-use crate::cli::connect::CommandError;
+use crate::cli::connect::{CommandError, notice};
 use crate::cli::place::{self, Place};
+use crate::cli::signals;
 use crate::cli::topic::{TIMEOUT_MS, creatable_config, wait_for_partitions};
 use crate::client::record_counts::Tail;
 use crate::client::{Client, ClientError, PATIENCE, Retry, check, is_unknown, topic_name};
@@ -109,7 +110,6 @@ impl Target {
         let mut demand = Demand::new(limit.unwrap_or(usize::MAX), compression_type);
         records::survey(&source.logs, &mut demand).await?;
         let lifted = obstacles(&configs, &demand, times, now);
-        check_allowed(client, name, &lifted).await?;
         let reset = lifted.iter().map(|(key, _)| {
             let is_own = |one: &&DescribeConfigsResourceResult| {
                 *one.name == **key && one.config_source == OF_TOPIC
@@ -120,19 +120,45 @@ impl Target {
                 .and_then(|one| one.value.as_deref());
             (key.clone(), old.map(str::to_owned))
         });
-        Ok(Self {
+        let target = Self {
             name: name.to_owned(),
             ends,
             reset: reset.collect(),
             lifted,
-        })
+        };
+        target.check_allowed(client).await?;
+        check_compaction(source, name, &configs);
+        Ok(target)
     }
 
-    /// Changes the configs that would refuse the records or overwrite their timestamps, and waits until the leaders know it.
-    pub(super) async fn accept_records(&self, client: &Client) -> Result<(), ClientError> {
+    /// Fails with advice if the cluster would refuse the changes that the records need.
+    async fn check_allowed(&self, client: &Client) -> Result<(), CommandError> {
         if self.lifted.is_empty() {
             return Ok(());
         }
+        let name = &self.name;
+        let resource = (name.clone(), self.lifted.clone());
+        let checked = configs::validate(&*client.any().await?, TOPIC, &[resource]).await;
+        checked.map_err(|error| {
+            CommandError::Failed(format!(
+                "{error}\nno record is written: {name} takes them only after `{}`\nafter the restore, undo that with `{}`",
+                alter_command(name, &self.lifted),
+                self.reset_command()
+            ))
+        })
+    }
+
+    /// The command that does the same as [`Self::reset_configs`].
+    pub(super) fn reset_command(&self) -> String {
+        alter_command(&self.name, &self.reset)
+    }
+
+    /// Changes the configs that would refuse the records or overwrite their timestamps, and waits until the leaders know it.
+    pub(super) async fn accept_records(&self, client: &Client) -> Result<(), CommandError> {
+        if self.lifted.is_empty() {
+            return Ok(());
+        }
+        signals::ignore_hangup()?;
         let name = &self.name;
         for (key, old) in &self.reset {
             let old = old.as_deref().unwrap_or("its default");
@@ -140,6 +166,7 @@ impl Target {
                 "To keep the records as they were, {key} of {name} is changed until the end, and then set back to {old}."
             );
         }
+        eprintln!("If this command is killed, run `{}`.", self.reset_command());
         if self.lifted.iter().any(|(key, _)| key == POLICY) {
             eprintln!("Some records have no key. Compaction will delete them.");
         }
@@ -177,25 +204,26 @@ impl Target {
     }
 }
 
-/// Fails with advice if the cluster would refuse the changes that the records need.
-async fn check_allowed(
-    client: &Client,
-    name: &str,
-    changes: &[Change],
-) -> Result<(), CommandError> {
-    if changes.is_empty() {
-        return Ok(());
+/// Warns if the topic was compacted and is not now, which a killed restore can leave behind.
+fn check_compaction(source: &Source, name: &str, configs: &[DescribeConfigsResourceResult]) {
+    let is_compacted = configs::value(configs, POLICY).is_some_and(|it| it.contains("compact"));
+    if let Some(policy) = source.configs.get(POLICY)
+        && policy.contains("compact")
+        && !is_compacted
+    {
+        notice(&format!(
+            "warning: {name} is not compacted, but the topic in the backup is. If an earlier restore was killed, check \
+             the configs of {name}, and run `ottla topic alter {name} --config {POLICY}={policy}`"
+        ));
     }
-    let resource = (name.to_owned(), changes.to_vec());
-    let checked = configs::validate(&*client.any().await?, TOPIC, &[resource]).await;
-    checked.map_err(|error| {
-        let options = String::from_iter(changes.iter().map(|(key, value)| {
-            format!(" --config {key}={}", value.as_deref().unwrap_or_default())
-        }));
-        CommandError::Failed(format!(
-            "{error}\nno record is written: {name} takes them only after `ottla topic alter {name}{options}`"
-        ))
-    })
+}
+
+fn alter_command(name: &str, changes: &[Change]) -> String {
+    let options = String::from_iter(changes.iter().map(|(key, value)| match value {
+        Some(value) => format!(" --config {key}={value}"),
+        None => format!(" --delete-config {key}"),
+    }));
+    format!("ottla topic alter {name}{options}")
 }
 
 async fn alter(client: &Client, name: &str, changes: &[Change]) -> Result<(), ClientError> {

@@ -53,7 +53,8 @@ pub(super) async fn run(
     let reset = signals::with_grace(&shutdown, GRACE, target.reset_configs(client)).await;
     if !matches!(reset, Some(Ok(()))) {
         notice(&format!(
-            "the configs of {name} may not be set back: check them with `ottla topic describe {name}`"
+            "the configs of {name} may not be set back: run `{}`",
+            target.reset_command()
         ));
     }
     if let Err(error) = written {
