@@ -186,6 +186,8 @@ class Site:
     def check_move(self, way: str) -> dict[str, Any]:
         """Runs the check on each node, and adds the lines that it prints to the settings."""
         [line] = lines_of("check-the-cluster")
+        # A replica that lags is an obstacle.
+        self.wait_until_healthy()
         assert "no obstacle found" in self.brokers[0].ottla(line)
         for machine in self.machines:
             found = json.loads(machine.ottla(f"{line} --json"))
