@@ -351,6 +351,8 @@ fn compaction_takes_the_parts_of_a_split_segment_together_and_keeps_the_others_l
     };
     let cleaned = cleaner.clean(&logs.manager, &target, &limits, NOW, &is_listed);
     assert_eq!(cleaned.unwrap().upto, Offset(8));
+    let list = fs::read_to_string(data.join("t-0/ottla.segments")).unwrap();
+    assert!(list.contains("\ncompacted 8\n"), "{list}");
     let segments = log.lock().segment_metas().unwrap();
     assert_eq!(
         Vec::from_iter(segments.iter().map(|it| it.base_offset.0)),

@@ -191,6 +191,7 @@ impl LogCleaner {
         let outcome = flush_below(logs, log, target.cleanable.first_uncleanable)
             .and_then(|()| clean(log, target.cleanable, limits, now, &pace))
             .and_then(|cleaned| {
+                log.note_compaction(cleaned.upto);
                 self.note_run(log, cleaned.upto);
                 if is_marked_as_dirty(log) {
                     self.state().write(logs, dir)?;

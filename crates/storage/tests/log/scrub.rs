@@ -635,6 +635,25 @@ fn segments_that_another_program_has_compacted_away_are_not_lost() {
 }
 
 #[test]
+fn an_empty_segment_is_lost_unless_another_program_has_compacted_it() {
+    for (listed_at, checkpoint, lost) in [(0, 0, 2), (0, 3, 1), (0, 7, 0), (7, 7, 2)] {
+        let compacted_to = |replica: Replica, offset: i64| {
+            let path = replica.root.join("cleaner-offset-checkpoint");
+            let text = format!("0\n1\nt 0 {offset}\n");
+            write_atomically(&*replica.fs, &path, text.as_bytes()).unwrap();
+            replica.restarted()
+        };
+        let one = compacted_to(compacted_in(&[&[0, 2], &[5, 6], &[12]], 1_000), listed_at);
+        one.log.save_segment_list().unwrap();
+        for base in &one.bases()[..2] {
+            let segment = one.fs.open(&one.path(*base, "log"), OpenMode::Write);
+            segment.unwrap().set_len(0).unwrap();
+        }
+        assert_eq!(compacted_to(one, checkpoint).log.lost_ranges().len(), lost);
+    }
+}
+
+#[test]
 fn a_transaction_index_that_was_removed_during_a_stop_is_written_again() {
     for others_lack_it in [false, true] {
         let [one, other] = [(); 2].map(|()| Replica::simulated(3));

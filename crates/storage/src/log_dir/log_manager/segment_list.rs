@@ -3,8 +3,9 @@
 //! The file `ottla.segments` in the log's directory has one line `FROM BELOW BYTES` for each closed segment with batches,
 //! and one with 0 bytes for each range that is lost. It is written soon after a roll. Compaction takes segments off it before it
 //! changes them. Apache Kafka and earlier releases leave the file alone when they compact the log, so the segments count
-//! only if those that exist still have their sizes. A compacted replica adds the line `current MILLISECONDS`, which earlier
-//! releases skip.
+//! only if those that exist still have their sizes. The line `compacted OFFSET` says where our own last compaction ended. If
+//! the cleaner's checkpoint is beyond that, another program has compacted the segments below it, so these do not count either.
+//! A compacted replica adds the line `current MILLISECONDS`. Earlier releases skip both lines.
 //!
 //! | A gap is | if | and then |
 //! |---|---|---|
@@ -43,6 +44,8 @@ pub(super) struct SegmentList {
     /// In ascending order, as is `doubtful`.
     lost: Vec<Range<Offset>>,
     doubtful: Vec<Range<Offset>>,
+    /// Where the last compaction since the start of the broker ended.
+    compacted_below: Option<Offset>,
     current_at: Option<Timestamp>,
     /// `current_at` as the file has it, or will.
     saved_current_at: Option<Timestamp>,
@@ -63,14 +66,17 @@ impl PartitionLog {
         let ((fs, dir), set) = (self.files(), self.reader.segment_set());
         let text = read(&*fs, &dir);
         let mut lines = parse(&text);
-        let time = text.lines().find_map(|line| line.strip_prefix("current "));
-        let current_at = time.and_then(|it| it.parse().ok()).map(Timestamp);
+        let current_at = number_after(&text, "current ").map(Timestamp);
         let has_changed = |(offsets, size): &Line| {
             let segment = &set.from(offsets.start)[0];
             *size > 0 && segment.base() == offsets.start && ![0, *size].contains(&segment.size())
         };
         if lines.iter().any(has_changed) {
             lines.retain(|(_, size)| *size == 0);
+        }
+        if number_after(&text, "compacted ").is_some_and(|it| Offset(it) < self.compacted_at_start)
+        {
+            lines.retain(|(offsets, size)| *size == 0 || offsets.start >= self.compacted_at_start);
         }
         let listed = lines.iter().filter(|(_, size)| *size > 0);
         let explained_below = match self.lock().config().compact {
@@ -160,6 +166,12 @@ impl PartitionLog {
         }
     }
 
+    /// Compaction has ended at `offset`. The list must say so before the cleaner's checkpoint does.
+    pub(crate) fn note_compaction(&self, offset: Offset) {
+        let mut list = self.segment_list();
+        (list.compacted_below, list.saved.0) = (Some(offset), Weak::new());
+    }
+
     /// Write the list of a log with other replicas, if it has changed.
     ///
     /// # Errors
@@ -185,6 +197,7 @@ impl PartitionLog {
         let time = list
             .saved_current_at
             .map(|it| format!("current {}\n", it.0));
+        let compacted_below = list.compacted_below.unwrap_or(self.compacted_at_start);
         drop(list);
         let is_listed = |base| {
             left_out
@@ -199,7 +212,11 @@ impl PartitionLog {
         let segments = filled.map(|pair| (pair[0].base()..pair[1].base(), pair[0].size()));
         let lost = self.lost_ranges().into_iter().map(|offsets| (offsets, 0));
         let line = |(range, size): Line| format!("{} {} {size}\n", range.start, range.end);
-        let text: String = segments.chain(lost).map(line).chain(time).collect();
+        let mut text: String = segments.chain(lost).map(line).collect();
+        if !text.is_empty() {
+            text += &format!("compacted {compacted_below}\n");
+        }
+        text.extend(time);
         let (fs, dir) = self.files();
         if read(&*fs, &dir) == text {
             return Ok(());
@@ -238,6 +255,11 @@ pub(super) fn first_listed(fs: &dyn Fs, dir: &Path) -> Option<Offset> {
 fn read(fs: &dyn Fs, dir: &Path) -> String {
     let bytes = read_small(fs, &dir.join(FILE_NAME), MAX_FILE).unwrap_or_default();
     String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
+}
+
+fn number_after(text: &str, label: &str) -> Option<i64> {
+    text.lines()
+        .find_map(|line| line.strip_prefix(label)?.parse().ok())
 }
 
 fn parse(text: &str) -> Vec<Line> {
