@@ -232,8 +232,11 @@ fn a_voter_that_missed_the_rollback_does_not_bring_old_metadata_back() {
     stop(&mut nodes[..2]);
     hand_back(&nodes[..2]);
     nodes.iter_mut().for_each(|node| node.set(IMPORT));
+    let started = tokio::time::Instant::now();
     nodes.iter_mut().for_each(Node::start);
     nodes[0].says("a rollback has missed them");
+    // Each migration has this state for a moment, and its operator must not be told to stop it.
+    assert!(started.elapsed() >= Duration::from_secs(10));
     nodes.iter_mut().for_each(Node::kill);
     hand_back(&nodes);
     start(&mut nodes);

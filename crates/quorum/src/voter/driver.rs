@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use ottla_storage::Fs;
 use ottla_storage::fs::is_no_space;
 use tokio::sync::mpsc::Receiver;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
 use super::{StartError, Voter, open};
@@ -146,6 +146,9 @@ impl Voter {
 
     /// The group of this node, which it founds or joins if it has none.
     async fn get_group(&self, disk: &Disk) -> io::Result<Group> {
+        // A founder has no leader at first either, so only a state that lasts is reported.
+        let warning_time = || Some(Instant::now() + 5 * self.settings.fetch_timeout);
+        let mut warn_at = warning_time();
         loop {
             let own = self.report(&self.view());
             if let Some(group) = own.group() {
@@ -165,7 +168,9 @@ impl Voter {
                 Step::Wait(problem) => {
                     let is_split =
                         self.kafka_log.is_some() && problem == Problem::NoLeader(Vec::new());
-                    if is_split && self.state.borrow().problem.as_ref() != Some(&problem) {
+                    if !is_split {
+                        warn_at = warning_time();
+                    } else if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
                         tracing::warn!(
                             "this node has Apache Kafka's metadata, and other voters have Ottla's, because a rollback has \
                              missed them. Stop all voters, run `ottla metadata hand-back` on each, and start them again"
