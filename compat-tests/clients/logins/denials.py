@@ -8,7 +8,7 @@ import ssl
 import urllib.error
 import urllib.request
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 
 from harness import certificates, schema, session, wire
@@ -111,8 +111,8 @@ def succeeds(node: Ottla, *words: str) -> bool:
     return ottla(node, *words, check=False).returncode == 0
 
 
-def token_of_bob(site: Site, claims: Claims) -> str:
-    return site.provider.issue(site.provider.claims("bob") | claims)
+def token_of_bob(site: Site, claims: Mapping[str, object]) -> str:
+    return site.provider.issue({**site.provider.claims("bob"), **claims})
 
 
 @SUITE.case
@@ -262,7 +262,7 @@ def no_delegation_token_escapes_after_an_upgrade(context: Context) -> None:
 
 
 # The claims of a member of a denied group, and what comes of them. `None` stands for unknown groups.
-FORMS: tuple[tuple[Claims, str | None], ...] = (
+FORMS: tuple[tuple[Mapping[str, object], str | None], ...] = (
     *(({"groups": groups}, DENIED) for groups in (
         ["eng", "contractors"], [" contractors"], [4711], "contractors", "eng, contractors", "eng contractors", "eng;contractors",
         "eng|contractors", '["eng","contractors"]', "[eng, contractors]", ["/contractors"], ["/contractors/acme"], ["/ext/a/b"],
