@@ -174,8 +174,10 @@ def dangerous_steps_are_refused(_context: Context) -> None:
     assert topic.reassign([1]) == 0
     topic.wait_for(leader_id=1, replicas=[1])
     assert_eventually(lambda: not topic.folders(2), "no folder on broker 2", PATIENCE_S)
-    succeeds("cluster", "config", "--set", "min.insync.replicas=1")
     topic.ends_healthy()
+    # Not before the topic is deleted. Kafka's controller would keep its cleared ELR in an index, and then fail to register
+    # broker 2 after a crash.
+    succeeds("cluster", "config", "--set", "min.insync.replicas=1")
 
 
 @SUITE.case
