@@ -241,11 +241,14 @@ def the_only_copy_outlasts_a_move(_context: Context) -> None:
 
 @SUITE.case
 def truncated_records_outlast_a_move(_context: Context) -> None:
-    """Broker 2 truncates its log to an outdated one, and then loses its replica."""
+    """An outdated log leads only once the operator allows it. Broker 2 truncates its log to that, and then loses its replica."""
     topic = Topic("truncated")
     topic.leave_stale(keeps_log=True)
     topic.add_stale([2, 1])
+    topic.wait_for(leader_id=-1, offline_replicas=[1, 2])
+    succeeds("topic", "alter", topic.name, "--config", "unclean.leader.election.enable=true")
     topic.wait_for(leader_id=1)
+    succeeds("topic", "alter", topic.name, "--delete-config", "unclean.leader.election.enable")
     start(2)
     status_with(f"has removed committed records from {topic.name}-0")
     topic.wait_for(isr=[1, 2])
