@@ -8,7 +8,7 @@ import ssl
 import urllib.error
 import urllib.request
 import uuid
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from functools import partial
 
 from harness import certificates, schema, session, wire
@@ -111,8 +111,8 @@ def succeeds(node: Ottla, *words: str) -> bool:
     return ottla(node, *words, check=False).returncode == 0
 
 
-def token_of_bob(site: Site, claims: Mapping[str, object]) -> str:
-    return site.provider.issue({**site.provider.claims("bob"), **claims})
+def token_of_bob(site: Site, claims: Claims) -> str:
+    return site.provider.issue(site.provider.claims("bob") | claims)
 
 
 @SUITE.case
@@ -261,14 +261,18 @@ def no_delegation_token_escapes_after_an_upgrade(context: Context) -> None:
     assert "with unknown groups" in last.log.read_text()
 
 
+def with_groups(groups: object) -> Claims:
+    return {"groups": groups}
+
+
 # The claims of a member of a denied group, and what comes of them. `None` stands for unknown groups.
-FORMS: tuple[tuple[Mapping[str, object], str | None], ...] = (
-    *(({"groups": groups}, DENIED) for groups in (
+FORMS: tuple[tuple[Claims, str | None], ...] = (
+    *((with_groups(groups), DENIED) for groups in (
         ["eng", "contractors"], [" contractors"], [4711], "contractors", "eng, contractors", "eng contractors", "eng;contractors",
         "eng|contractors", '["eng","contractors"]', "[eng, contractors]", ["/contractors"], ["/contractors/acme"], ["/ext/a/b"],
         ["cn=temps,ou=groups"], "cn=temps,ou=groups")),
-    *(({"groups": groups}, ALLOWED) for groups in (["eng"], "eng", [], "", ["/eng/contractors"], ["/extra"])),
-    *(({"groups": groups}, REFUSED) for groups in (
+    *((with_groups(groups), ALLOWED) for groups in (["eng"], "eng", [], "", ["/eng/contractors"], ["/extra"])),
+    *((with_groups(groups), REFUSED) for groups in (
         {"contractors": True}, [{"name": "contractors"}], [["contractors"]], [None], True, 4711, ["eng\ncontractors"], list(range(1001)))),
     ({"_claim_names": {"groups": "src1"}}, REFUSED), ({"_claim_names": {"groups": "src1"}, "groups": ["eng"]}, REFUSED),
     ({"hasgroups": True}, REFUSED), ({"hasgroups": "true", "groups": []}, REFUSED),
