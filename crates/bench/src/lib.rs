@@ -335,7 +335,8 @@ fn run(args: &RunArgs) -> Result<usize> {
         }
         if let Some(mounts) = &mounts {
             if args.wants(Path::ColdData) {
-                let (baseline, repeats) = (args.baseline.as_deref(), settings.repeats);
+                let baseline = args.baseline.as_deref();
+                let repeats = settings.repeats;
                 missed += cold_data::run(mounts, &site, baseline, repeats, is_chosen, &caveats);
             }
             if args.wants(Path::Stalls) {

@@ -89,7 +89,8 @@ impl Mounts {
             .args(["fd=0,rootmode=100000,user_id=0,group_id=0", "volume"])
             .arg(backing)
             .stdin(fuse.try_clone().context("sharing /dev/fuse")?))?;
-        let (pid, outer) = (std::process::id(), self.outer.as_raw_fd());
+        let pid = std::process::id();
+        let outer = self.outer.as_raw_fd();
         let child = Command::new("setpriv")
             // If this program is killed during a stall, the volume must resume, or nothing could unmount it.
             .args(["--pdeathsig", "CONT", "nsenter"])

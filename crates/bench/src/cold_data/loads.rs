@@ -128,7 +128,8 @@ impl Load {
 
     fn consume(&self, node: &mut Node<'_>, consumers: usize, repeats: usize) -> Result<Vec<Cost>> {
         self.data.write(&mut node.client()?, TOPIC)?;
-        let (partitions, bytes) = (self.data.partitions, self.data.bytes());
+        let partitions = self.data.partitions;
+        let bytes = self.data.bytes();
         let once = |_| {
             node.reboot(TOPIC, partitions)?;
             node.measure(|node| {

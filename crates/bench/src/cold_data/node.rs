@@ -65,7 +65,8 @@ impl<'a> Node<'a> {
     }
 
     pub(super) fn start(&mut self) -> Result<()> {
-        let (program, placement) = (self.site.program, &self.site.placement);
+        let program = self.site.program;
+        let placement = &self.site.placement;
         let server = match &self.kafka {
             Some(kafka) => kafka.start(placement)?,
             None => {
@@ -97,9 +98,11 @@ impl<'a> Node<'a> {
     }
 
     pub(super) fn measure(&mut self, work: impl FnOnce(&mut Self) -> Result<()>) -> Result<Cost> {
-        let (before, start) = (self.volume.reads()?, now());
+        let before = self.volume.reads()?;
+        let start = now();
         work(self)?;
-        let (time, after) = (now() - start, self.volume.reads()?);
+        let time = now() - start;
+        let after = self.volume.reads()?;
         Ok(Cost {
             seconds: time.as_secs_f64(),
             disk_reads: (after.requests - before.requests) as f64,

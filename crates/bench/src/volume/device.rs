@@ -191,7 +191,8 @@ mod tests {
         for seed in seeds(100) {
             let mut random = Random(seed);
             let mut content = vec![0; 1000];
-            let (position, len) = (random.index(1100), random.index(300));
+            let position = random.index(1100);
+            let len = random.index(300);
             let data = random.bytes(len);
             let written = handle(&mut content, &request(WRITE, position, len, &data)).unwrap();
             let read = handle(&mut content, &request(READ, position, len, &[])).unwrap();

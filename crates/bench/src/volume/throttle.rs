@@ -37,11 +37,14 @@ mod tests {
     #[test]
     fn requests_complete_in_order_and_within_both_limits() {
         for seed in seeds(50) {
-            let (mut random, mut throttle) = (Random(seed), Throttle::default());
+            let mut random = Random(seed);
+            let mut throttle = Throttle::default();
             let largest = random.one_of(&[4 << 10, 256 << 10]);
             // Idle time beyond the burst earns nothing.
             let start = Duration::from_secs(random.below(100));
-            let (mut now, mut last, mut total) = (start, start, 0);
+            let mut now = start;
+            let mut last = start;
+            let mut total = 0;
             for count in 1..=2000 {
                 now += Duration::from_micros(random.below(300));
                 let bytes = 1 + random.index(largest);

@@ -135,7 +135,8 @@ fn problem(transaction: &Transaction) -> Problem {
 pub(crate) fn start(broker: &Arc<Broker>, others: Option<Arc<Brokers>>) {
     let hanging = Arc::new(Hanging::default());
     broker.telemetry().add(Arc::clone(&hanging) as _);
-    let (broker, busy) = (Arc::clone(broker), broker.shutdown().busy());
+    let busy = broker.shutdown().busy();
+    let broker = Arc::clone(broker);
     spawn::task(async move {
         let work = async {
             let mut watched = Watched::default();
@@ -179,7 +180,8 @@ async fn round(broker: &Broker, others: Option<&Brokers>, watched: &mut Watched)
 }
 
 async fn open_transactions(broker: &Broker) -> Open {
-    let (partitions, busy) = (Arc::clone(broker.partitions()), broker.shutdown().busy());
+    let partitions = Arc::clone(broker.partitions());
+    let busy = broker.shutdown().busy();
     let found = spawn::blocking(move || {
         let open = open_in(&partitions);
         drop((partitions, busy));
@@ -278,7 +280,8 @@ fn known_if_complete(
 /// Abort those of the `denied` transactions that are still open. What fails is tried again in the next round.
 async fn abort(broker: &Broker, denied: &[&Transaction]) {
     let open = open_transactions(broker).await;
-    let (mut aborted, mut markers) = (Vec::new(), Vec::new());
+    let mut aborted = Vec::new();
+    let mut markers = Vec::new();
     for transaction in denied {
         if let Some(marker) = open.get(transaction) {
             let TopicPartition { topic, partition } = &transaction.partition;
@@ -325,7 +328,9 @@ mod tests {
     fn a_transaction_hangs_once_it_has_outlasted_a_denial() {
         let mut watched = Watched::default();
         let rounds = [5, 5, 6, 6, 6, 7].map(|offset| play(&mut watched, offset, false));
-        let (new, denied, hangs) = ((false, false), (true, false), (true, true));
+        let new = (false, false);
+        let denied = (true, false);
+        let hangs = (true, true);
         assert_eq!(rounds, [new, denied, new, denied, hangs, new]);
     }
 

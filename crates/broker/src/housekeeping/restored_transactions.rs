@@ -67,7 +67,8 @@ pub(crate) async fn start(broker: &Arc<Broker>) {
     );
     let restored = Arc::new(Restored(Mutex::new(open)));
     broker.telemetry().add(Arc::clone(&restored) as _);
-    let (broker, busy) = (Arc::clone(broker), broker.shutdown().busy());
+    let busy = broker.shutdown().busy();
+    let broker = Arc::clone(broker);
     spawn::task(async move {
         let work = async {
             while !lock(&restored.0).is_empty() {
@@ -85,7 +86,8 @@ pub(crate) async fn start(broker: &Arc<Broker>) {
 }
 
 async fn open_transactions(broker: &Broker) -> BTreeSet<Transaction> {
-    let (partitions, busy) = (Arc::clone(broker.partitions()), broker.shutdown().busy());
+    let partitions = Arc::clone(broker.partitions());
+    let busy = broker.shutdown().busy();
     let found = spawn::blocking(move || {
         let open = open_in(&partitions);
         drop((partitions, busy));

@@ -115,7 +115,8 @@ mod tests {
     /// Lets readers pass over one segment in a random interleaving. Returns how many windows were read from disk, and
     /// how many are cached in the end.
     fn simulate(random: &mut Random, readers: usize, is_scarce: bool) -> (u64, u64) {
-        let (mut state, now) = (State::default(), Instant::now());
+        let mut state = State::default();
+        let now = Instant::now();
         let mut positions = vec![0; readers];
         let mut cached = HashSet::new();
         let mut disk_reads = 0;
@@ -154,7 +155,8 @@ mod tests {
 
     #[test]
     fn a_resumed_backfill_another_file_and_a_much_later_reader_share_nothing() {
-        let (mut state, now) = (State::default(), Instant::now());
+        let mut state = State::default();
+        let now = Instant::now();
         assert!(state.evicts((1, 1), 0..100, now, || true));
         assert!(state.evicts((1, 1), 90..190, now, || true));
         assert!(state.evicts((2, 1), 0..100, now, || true));
@@ -164,7 +166,8 @@ mod tests {
 
     #[test]
     fn free_memory_is_measured_again_after_a_moment() {
-        let (mut state, now) = (State::default(), Instant::now());
+        let mut state = State::default();
+        let now = Instant::now();
         assert!(!state.evicts((1, 1), 0..1, now, || false));
         assert!(!state.evicts((1, 1), 1..2, now, || true));
         assert!(state.evicts((1, 1), 2..3, now + MEMORY_VALID_FOR, || true));
@@ -172,7 +175,8 @@ mod tests {
 
     #[test]
     fn the_number_of_segments_is_limited() {
-        let (mut state, now) = (State::default(), Instant::now());
+        let mut state = State::default();
+        let now = Instant::now();
         for inode in 0..=MAX_SEGMENTS as i128 {
             state.evicts((1, inode), 0..1, now, || true);
             assert!(state.segments.len() <= MAX_SEGMENTS);

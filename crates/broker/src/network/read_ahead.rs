@@ -120,7 +120,8 @@ async fn load(shared: Arc<Mutex<State>>, loader: Arc<Loader>) {
         let Some(file) = window.file.upgrade() else {
             continue;
         };
-        let (position, len) = (window.range.start, window.len());
+        let position = window.range.start;
+        let len = window.len();
         let on_miss = || lock(&shared).remember(window);
         // The response that needs these bytes meets the same error, and reports it.
         let _loaded = loader.read_ahead(&file, position, len, on_miss).await;
@@ -256,8 +257,10 @@ mod tests {
         for seed in seeds(20) {
             let mut random = Random(seed);
             let len = 1 + random.below(100 * WINDOW);
-            let (file, ahead) = (file(&dir, 0, len), ReadAhead::default());
-            let (mut at, mut loaded_to) = (0, 0);
+            let file = file(&dir, 0, len);
+            let ahead = ReadAhead::default();
+            let mut at = 0;
+            let mut loaded_to = 0;
             while at < len {
                 let end = len.min(at + 1 + random.below(WINDOW));
                 assert_eq!(ahead.take(&file, at..end), at > 0, "seed {seed}");
@@ -304,7 +307,8 @@ mod tests {
         let cold_reads = ColdReads::new(2, Arc::new(telemetry)).unwrap();
         let loader = cold_reads.loader();
         let busy = loader.read_ahead_permit().await.unwrap();
-        let (file, ahead) = (file(&dir, 0, 100 * WINDOW), ReadAhead::default());
+        let file = file(&dir, 0, 100 * WINDOW);
+        let ahead = ReadAhead::default();
         ahead.plan(&[&range(&file, 0, WINDOW)]);
         ahead.reach(WINDOW, loader);
         let state = Arc::clone(ahead.0.get().unwrap());
@@ -321,7 +325,8 @@ mod tests {
     #[test]
     fn read_ahead_keeps_no_file_open() {
         let dir = tempfile::tempdir().unwrap();
-        let (file, ahead) = (file(&dir, 0, 100 * WINDOW), ReadAhead::default());
+        let file = file(&dir, 0, 100 * WINDOW);
+        let ahead = ReadAhead::default();
         ahead.plan(&[&range(&file, 0, 50 * WINDOW)]);
         assert!(!loads(&ahead, WINDOW).is_empty());
         assert_eq!(Arc::strong_count(&file), 1);

@@ -84,7 +84,8 @@ impl UserLogin {
 
     fn missing_http_key(&self) -> Option<Problem> {
         let principal = self.login.missing_http_principal()?;
-        let (service, listener) = (self.service, &self.listener);
+        let service = self.service;
+        let listener = &self.listener;
         let text = format!(
             "Kerberos clients of {service} ask for the service HTTP, but the keytab of listener {listener} has no key for it"
         );

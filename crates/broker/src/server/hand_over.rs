@@ -393,7 +393,8 @@ fn voter(controller: &NewController, listener: &str) -> Voter {
 
 /// Delete the Raft files in `dir`, all at once as far as a start can tell.
 pub(super) fn remove_raft_files(fs: &dyn Fs, dir: &Path) -> Result<(), HandOverError> {
-    let (files, doomed) = (dir.join(DIR_NAME), dir.join(format!("{DIR_NAME}.deleted")));
+    let files = dir.join(DIR_NAME);
+    let doomed = dir.join(format!("{DIR_NAME}.deleted"));
     let remove = |path: &Path| match fs.stat(path)? {
         Some(_) => fs.remove_dir(path),
         None => Ok(()),

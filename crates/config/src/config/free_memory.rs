@@ -48,7 +48,8 @@ mod tests {
     }
 
     fn machine(free: u64, total: u64) -> (String, String) {
-        let (free, total) = (free / 1024, total / 1024);
+        let free = free / 1024;
+        let total = total / 1024;
         let text = format!("MemTotal:  {total} kB\nMemFree:   {free} kB\nMemAvailable: {total} kB");
         ("/proc/meminfo".into(), text)
     }

@@ -159,7 +159,8 @@ impl Cold {
     }
 
     fn cost<T>(&self, work: impl FnOnce(&LogReader) -> T) -> (T, Cost) {
-        let (reads, bytes) = (self.fs.waits(), self.fs.awaited_bytes());
+        let reads = self.fs.waits();
+        let bytes = self.fs.awaited_bytes();
         let result = work(&self.log.reader());
         let cost = Cost {
             reads: self.fs.waits() - reads,
@@ -479,7 +480,8 @@ fn a_search_reads_the_whole_indexes_of_one_segment_only() {
 #[test]
 fn no_stamp_vouches_for_a_damaged_time_index() {
     for seed in seeds(12) {
-        let (mut random, mut cold) = (Random(seed), Cold::new());
+        let mut random = Random(seed);
+        let mut cold = Cold::new();
         let mut timestamps = Vec::new();
         for _ in 0..6 {
             for _ in 0..random.below(90) {
@@ -491,7 +493,8 @@ fn no_stamp_vouches_for_a_damaged_time_index() {
                     cold.checkpoint();
                 }
             }
-            let (is_damaged, kept) = (random.chance(30), random.index(40));
+            let is_damaged = random.chance(30);
+            let kept = random.index(40);
             cold.restart_after(random.chance(50), |cold| {
                 if is_damaged {
                     cold.change_time_index(|bytes| bytes.truncate(12 * kept));

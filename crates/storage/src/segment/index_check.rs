@@ -259,7 +259,8 @@ impl Segment {
         let mut from = 0;
         for entry in &times {
             let to = before(entry.offset);
-            let (start, end) = (position(from), position(to));
+            let start = position(from);
+            let end = position(to);
             let may_lack_entries = to > from + 1 || from == 0 && to == 1;
             if may_lack_entries && end - start >= size / SHORTEST_STRETCH {
                 stretches.push((doubted(start, end + 1), entry.timestamp));

@@ -629,7 +629,8 @@ async fn share_groups_need_an_operation_on_the_group() {
 #[tokio::test]
 async fn the_lag_at_offsets_is_for_brokers() {
     let request = ottla_protocol::declared::ottla_lag::OttlaLagRequest::default();
-    let (needs, denied) = ([(ClusterAction, Cluster)], E::ClusterAuthorizationFailed);
+    let needs = [(ClusterAction, Cluster)];
+    let denied = E::ClusterAuthorizationFailed;
     check(0, request, &needs, denied, |response| response.error_code).await;
 }
 

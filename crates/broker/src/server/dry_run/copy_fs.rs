@@ -163,7 +163,8 @@ mod tests {
     #[test]
     fn no_name_of_a_file_leads_to_the_original() {
         let home = tempfile::tempdir().unwrap();
-        let (data, link) = (home.path().join("data"), home.path().join("link"));
+        let data = home.path().join("data");
+        let link = home.path().join("link");
         let original = data.join(METADATA_DIR).join("quorum-state");
         fs::create_dir_all(data.join(METADATA_DIR)).unwrap();
         fs::write(&original, "old").unwrap();

@@ -134,7 +134,8 @@ impl Form<'_> {
     }
 
     fn send(&mut self) -> Result<Answer, String> {
-        let (session, action) = (self.session, self.action);
+        let session = self.session;
+        let action = self.action;
         let ticket = self.tickets.find(self.user(), self.values.get("ticket")).ok_or(
             "this form has expired, or is from another node. Check that it was not carried out before, and send it again",
         )?;

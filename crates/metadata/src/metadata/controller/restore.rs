@@ -323,7 +323,8 @@ mod tests {
         let mut image = new_cluster();
         restore(&mut image, NOW);
         assert_eq!(ClusterRestore::of(&image), None, "only a recovery");
-        let (earlier, restored_at) = (ProducerId(state(&image).0), NOW + 5000);
+        let earlier = ProducerId(state(&image).0);
+        let restored_at = NOW + 5000;
         for record in records_of_cluster(&image, NODE, Timestamp(restored_at)) {
             image.replay(&record).unwrap();
         }

@@ -39,7 +39,8 @@ impl LogReplay {
     /// # Errors
     /// This node is itself a voter of the quorum that has written the log.
     pub fn follow(mut self) -> Result<FollowedLog, MetadataLogError> {
-        let (fs, dir) = (&*self.log.fs, &self.log.dir);
+        let fs = &*self.log.fs;
+        let dir = &self.log.dir;
         let state = QuorumState::read(fs, dir)?;
         let is_observer = QuorumState::is_of_observer(fs, dir, self.identity.node_id);
         let is_observer = is_observer.map_err(|source| MetadataLogError::Io {

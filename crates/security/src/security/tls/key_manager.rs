@@ -68,7 +68,8 @@ impl ResolvesClientCert for KeyManager {
 /// The keys with the certificates that belong to them. One that cannot be used, such as a DSA key that was left in the
 /// keystore, is skipped if there are others.
 pub(super) fn certified_key(keys: Vec<KeyEntry>) -> Result<Arc<KeyManager>, SslError> {
-    let (mut identities, mut errors) = (Vec::new(), Vec::new());
+    let mut identities = Vec::new();
+    let mut errors = Vec::new();
     for entry in keys {
         match identity(entry) {
             Ok(identity) => identities.push(identity),

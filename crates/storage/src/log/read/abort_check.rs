@@ -295,7 +295,8 @@ fn transactional_batches(
     } else {
         BatchScan::headers(&*file, first.position, size.into())
     };
-    let (mut next, mut count) = (offsets.start, 0);
+    let mut next = offsets.start;
+    let mut count = 0;
     // The consumer does not wait for the disk to read what it has not asked for.
     while count < STEP_BATCHES && !(is_sent && next >= sent_below && scan.is_loading()) {
         let batch = match scan.next()? {

@@ -113,7 +113,8 @@ fn offsets_of(files: &[(Offset, PathBuf)]) -> io::Result<(Offset, Offset)> {
             end = end.max(batch.header.next_offset());
         }
         if let Some(what) = walk.fault()? {
-            let (path, position) = (path.display(), walk.position());
+            let path = path.display();
+            let position = walk.position();
             eprintln!("{path} is read only up to byte {position}: {what}.");
         }
     }

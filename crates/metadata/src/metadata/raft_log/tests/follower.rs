@@ -371,7 +371,8 @@ fn without_the_mark_of_an_observer_the_last_voters_decide() {
     let no_voters = r#"{"leaderId":2,"leaderEpoch":1,"currentVoters":[],"data_version":0}"#;
     let of_voter = r#"{"leaderId":2,"data_version":1000}"#;
     let of_other = r#"{"leaderId":2,"leaderEpoch":1,"observerId":4,"data_version":1}"#;
-    let (with, without) = (&[1, 2, 3][..], &[2, 3][..]);
+    let with = &[1, 2, 3][..];
+    let without = &[2, 3][..];
     for (in_snapshot, in_log, state, has_left, is_followed) in [
         (with, Some(without), dynamic, false, true),
         (with, Some(without), no_voters, false, true),
