@@ -169,6 +169,21 @@ fn flush_period(scheduler_interval_ms: i64) -> Duration {
     }
 }
 
+/// Runs `search` on a thread that may wait for the locks of logs. A shutdown waits for it.
+async fn search_partitions<T: Default + Send + 'static>(
+    broker: &Broker,
+    search: fn(&PartitionManager) -> T,
+) -> T {
+    let partitions = Arc::clone(broker.partitions());
+    let busy = broker.shutdown().busy();
+    let searching = spawn::blocking(move || {
+        let found = search(&partitions);
+        drop((partitions, busy));
+        found
+    });
+    searching.await.unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -19,6 +19,7 @@ use ottla_protocol::ids::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 use ottla_protocol::record::EndTxnMarker;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::search_partitions;
 use crate::broker::Broker;
 use crate::client::{Brokers, Lane};
 use crate::computation::spawn;
@@ -155,7 +156,7 @@ pub(crate) fn start(broker: &Arc<Broker>, others: Option<Arc<Brokers>>) {
 }
 
 async fn round(broker: &Broker, others: Option<&Brokers>, watched: &mut Watched) {
-    let due = watched.begin_round(open_transactions(broker).await.into_keys());
+    let due = watched.begin_round(search_partitions(broker, open_in).await.into_keys());
     let mut denied = Vec::new();
     for asked in due.chunks(MAX_ASKED) {
         let answer = timeout(TIME_LIMIT, ask_coordinators(broker, others, asked)).await;
@@ -177,17 +178,6 @@ async fn round(broker: &Broker, others: Option<&Brokers>, watched: &mut Watched)
         denied.retain(|it| restore.may_follow(it.producer_id));
         abort(broker, &denied).await;
     }
-}
-
-async fn open_transactions(broker: &Broker) -> Open {
-    let partitions = Arc::clone(broker.partitions());
-    let busy = broker.shutdown().busy();
-    let found = spawn::blocking(move || {
-        let open = open_in(&partitions);
-        drop((partitions, busy));
-        open
-    });
-    found.await.unwrap_or_default()
 }
 
 /// Waits for the lock of each led log that has an open transaction.
@@ -279,7 +269,7 @@ fn known_if_complete(
 
 /// Abort those of the `denied` transactions that are still open. What fails is tried again in the next round.
 async fn abort(broker: &Broker, denied: &[&Transaction]) {
-    let open = open_transactions(broker).await;
+    let open = search_partitions(broker, open_in).await;
     let mut aborted = Vec::new();
     let mut markers = Vec::new();
     for transaction in denied {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use ottla_protocol::ids::{Offset, ProducerId, TopicPartition};
 use tokio::time::sleep;
 
+use super::search_partitions;
 use crate::broker::Broker;
 use crate::computation::spawn;
 use crate::lock::lock;
@@ -57,7 +58,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) {
     if ClusterRestore::of(&broker.metadata().image()).is_some() {
         return;
     }
-    let open = open_transactions(broker).await;
+    let open = search_partitions(broker, open_in).await;
     if open.is_empty() {
         return;
     }
@@ -73,7 +74,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) {
         let work = async {
             while !lock(&restored.0).is_empty() {
                 sleep(PERIOD).await;
-                let open = open_transactions(&broker).await;
+                let open = search_partitions(&broker, open_in).await;
                 lock(&restored.0).retain(|it| open.contains(it));
             }
         };
@@ -83,17 +84,6 @@ pub(crate) async fn start(broker: &Arc<Broker>) {
         }
         drop((broker, busy));
     });
-}
-
-async fn open_transactions(broker: &Broker) -> BTreeSet<Transaction> {
-    let partitions = Arc::clone(broker.partitions());
-    let busy = broker.shutdown().busy();
-    let found = spawn::blocking(move || {
-        let open = open_in(&partitions);
-        drop((partitions, busy));
-        open
-    });
-    found.await.unwrap_or_default()
 }
 
 /// Those of followers count too, because any restored replica can be elected.
