@@ -1,4 +1,4 @@
-//! Finds the commit of this build, and has the linker make optimised builds smaller and faster.
+//! Finds the commit of this build, and has the linker make optimised builds smaller.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,13 +8,6 @@ use std::{env, fs};
 const FOLD: &str = "-Wl,--icf=all";
 /// Stores the addresses in constants as a bitmap. The C library has to read that: glibc does since 2.36.
 const PACK: &str = "-Wl,-z,pack-relative-relocs";
-/// One function in each line, with a pattern for the beginning of its symbol in each mangling. A pattern that matches
-/// nothing does no harm.
-const HOT_FUNCTIONS: &str = include_str!("hot-functions.txt");
-/// Names a file for the map of the linker, in which `deploy/release` checks how many hot functions were found.
-const LINK_MAP: &str = "OTTLA_LINK_MAP";
-/// Set to give GNU ld the patterns with wildcards too. With v0 symbols, that can add minutes to its link.
-const ALL_PATTERNS: &str = "OTTLA_ALL_HOT_PATTERNS";
 /// Set for a binary that has to run with an older C library than that of this system.
 const PLAIN: &str = "OTTLA_PLAIN_RELOCATIONS";
 /// Names the commit where git cannot, as in the build of an image.
@@ -22,8 +15,6 @@ const REVISION: &str = "OTTLA_GIT_REV";
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
-    println!("cargo::rerun-if-env-changed={ALL_PATTERNS}");
-    println!("cargo::rerun-if-env-changed={LINK_MAP}");
     println!("cargo::rerun-if-env-changed={PLAIN}");
     println!("cargo::rerun-if-env-changed={REVISION}");
     let given = env::var(REVISION).ok().filter(|text| !text.is_empty());
@@ -68,16 +59,8 @@ fn choose_link_options() {
     if !is("PROFILE", "release") || !is("CARGO_CFG_TARGET_OS", "linux") {
         return;
     }
-    let is_lld_or_mold = link(FOLD).is_some();
-    if is_lld_or_mold {
+    if link(FOLD).is_some() {
         println!("cargo::rustc-link-arg-bins={FOLD}");
-    }
-    let with_wildcards = is_lld_or_mold || env::var_os(ALL_PATTERNS).is_some();
-    if let Some(option) = keep_together(with_wildcards).filter(|option| link(option).is_some()) {
-        println!("cargo::rustc-link-arg-bins={option}");
-    }
-    if let Ok(path) = env::var(LINK_MAP) {
-        println!("cargo::rustc-link-arg-bins=-Wl,-Map={path}");
     }
     let runs = |program| {
         Command::new(program)
@@ -88,19 +71,6 @@ fn choose_link_options() {
     if is_for_here && link(PACK).is_some_and(runs) {
         println!("cargo::rustc-link-arg-bins={PACK}");
     }
-}
-
-/// The option that puts the hot functions next to each other. A request then touches a quarter of the pages of code, which
-/// matters because a broker that wakes up finds few of their addresses in the processor's caches.
-fn keep_together(with_wildcards: bool) -> Option<String> {
-    let lines = HOT_FUNCTIONS.lines().filter(|line| !line.starts_with('#'));
-    let patterns = lines.flat_map(str::split_whitespace);
-    let names = patterns.filter(|pattern| with_wildcards || !pattern.contains('*'));
-    let sections = Vec::from_iter(names.map(|name| format!(".text.{name}*"))).join("\n");
-    let script = format!("SECTIONS {{ .text.hot : {{ *({sections}) }} }} INSERT BEFORE .text;");
-    let path = PathBuf::from(env::var_os("OUT_DIR")?).join("hot-functions.ld");
-    fs::write(&path, script).ok()?;
-    Some(format!("-T{}", path.display()))
 }
 
 /// An empty program, if it can be linked with `option` and the flags and the linker of this build.
