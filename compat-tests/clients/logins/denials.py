@@ -214,7 +214,7 @@ def groups_count_again_when_a_voter_without_the_key_is_removed(context: Context)
 
 @SUITE.case
 def no_delegation_token_escapes_after_an_upgrade(context: Context) -> None:
-    """The last release has issued them, and lets them pass. The third node has no listener for tokens, and not the key for groups."""
+    """The last release has issued them. The third node has no listener for tokens, and not the key for groups."""
     site = Site(context)
     voters = three_nodes(context, [LISTENER], site.with_groups | {"sasl.enabled.mechanisms": "OAUTHBEARER,SCRAM-SHA-256"}, short_sessions=False)
     first, _, last = nodes = list(voters.nodes.values())
@@ -242,7 +242,7 @@ def no_delegation_token_escapes_after_an_upgrade(context: Context) -> None:
         return with_scram(address(node, LISTENER), *token, extension=",tokenauth=true")
 
     tokens = create_all()
-    assert_eventually(lambda: payroll_for(login(last, tokens[-1])) == ALLOWED, "the fault of the last release")
+    assert_eventually(lambda: payroll_for(login(last, tokens[-1])) == DENIED, "the last token")
     for node in nodes:
         node.binary = new
         node.restart()

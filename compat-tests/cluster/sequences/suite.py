@@ -17,13 +17,10 @@ from harness.suite import Skip, Suite
 QUICK = Suite("sequences", "raw frames, ottla")
 LONG = Suite("sequences-long", "raw frames, ottla")
 SUITES = [QUICK, LONG]
-# The commit of 0.3.0, with which the rolling upgrades begin.
-PREVIOUS = "b8632b8e8e2691d88398c0535184c40b7aea10eb"
 QUICK_SEEDS, QUICK_STEPS = (66, 96, 634), 8
 LONG_SEEDS, LONG_STEPS = 40, 24
 # The time for an election. The quick suite shares its machine with other suites, and is not about speed.
 BOUND_S, QUICK_BOUND_S = 30, 120
-# Ottla 0.3.0 fails each of these.
 REGRESSIONS = {
     "min-isr erases the ELR": "combined; stop 1; min-isr cluster 2; start 1",
     "a rollback inherits a move": "separate; stop 2; reassign c 0 1,2; reassign c 0 1,2,3; start 2",
@@ -33,7 +30,7 @@ REGRESSIONS = {
     "a cancel keeps earlier additions": "separate; stop 3; reassign a 0 3; reassign a 0 2,3; cancel a 0; start 3",
     "a former voter cannot restart": "combined; remove-voter 1; stop 1; start 1",
     "a controller cannot be backed up": "separate; restore idle",
-    "an upgrade inherits the ELR": "combined; reassign a 0 2; upgrade 1; upgrade 3; upgrade 2; stop 2; reassign a 0 2,1; start 2",
+    "a replica returns after an upgrade": "combined; reassign a 0 2; upgrade 1; upgrade 3; upgrade 2; stop 2; reassign a 0 2,1; start 2",
 }
 
 
@@ -74,7 +71,7 @@ def play_all(context: Context, sequences: dict[str, Sequence], bound_s: float, j
     """Plays `jobs` sequences at a time, and prints a line for each. One that fails does not end the run."""
     if context.brokers.external or context.options.broker == "kafka":
         raise Skip("is about Ottla's controllers and commands")
-    previous = last_release(context, PREVIOUS) if any("upgrade" in one.kinds() for one in sequences.values()) else None
+    previous = last_release(context) if any("upgrade" in one.kinds() for one in sequences.values()) else None
     interrupted, began = threading.Event(), os.times()
 
     def play(name: str) -> Counter[str] | None:

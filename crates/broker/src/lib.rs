@@ -1,6 +1,6 @@
 //! The broker as a whole: its network, its handlers and the command `ottla`.
 //!
-//! These modules are the library's interface:
+//! Its Rust interface can change in any release. These modules are the entry points:
 //!
 //! | To | Use |
 //! |---|---|
@@ -9,9 +9,6 @@
 //! | talk to a cluster | [`client`] |
 //! | read a broker's metadata | [`metadata`] |
 //! | check certificates, logins and ACLs | [`security`] |
-//!
-//! The other public modules are hidden from this documentation. What was released stays, and new hidden items promise
-//! nothing: what 0.2.0 has offered in these modules keeps working, and what was added to them since can change.
 //!
 //! Several modules come from the crates that `ARCHITECTURE.md` lists. This crate has these itself, the highest layer
 //! first:

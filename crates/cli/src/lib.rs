@@ -1,8 +1,5 @@
 //! The command line of `ottla`, and all commands that need no server.
 //!
-//! This crate is a part of `ottla-broker`, and other programs use it through that crate. What is public only for the
-//! other parts is hidden from this documentation, and promises nothing unless 0.2.0 has released it.
-//!
 //! `cli.rs` lists the commands, and each has a file of its name under `cli`.
 //!
 //! # Where to look

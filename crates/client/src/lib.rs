@@ -3,9 +3,6 @@
 //! The commands also use its metadata, producer, consumer and groups. They share `place`, `filter` and `schema_decoder`
 //! with the status page.
 //!
-//! This crate is a part of `ottla-broker`, and other programs use it through that crate. What is public only for the
-//! other parts is hidden from this documentation, and promises nothing unless 0.2.0 has released it.
-//!
 //! # Where to look
 //!
 //! | Question | File |

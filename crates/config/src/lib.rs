@@ -1,8 +1,5 @@
 //! The table of configuration keys, and typed settings from files, the environment and the command line.
 //!
-//! This crate is a part of `ottla-broker`, and other programs use it through that crate. What is public only for the
-//! other parts is hidden from this documentation, and promises nothing unless 0.2.0 has released it.
-//!
 //! # Where to look
 //!
 //! | Question | File |

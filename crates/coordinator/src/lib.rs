@@ -1,8 +1,5 @@
 //! Consumer, share and streams groups, and transactions.
 //!
-//! This crate is a part of `ottla-broker`, and other programs use it through that crate. What is public only for the
-//! other parts is hidden from this documentation, and promises nothing unless 0.2.0 has released it.
-//!
 //! The modules, the highest layer first:
 //!
 //! | Module | Content |

@@ -1,9 +1,6 @@
 //! What a broker does with other brokers: it takes part in a cluster, copies partitions from their leaders, and mirrors
 //! topics of other clusters.
 //!
-//! This crate is a part of `ottla-broker`, and other programs use it through that crate. What is public only for the
-//! other parts is hidden from this documentation, and promises nothing unless 0.2.0 has released it.
-//!
 //! The modules, the highest layer first:
 //!
 //! | Module | Content |
