@@ -7,13 +7,13 @@ mod controlled_shutdown;
 mod credentials;
 mod damaged_replicas;
 mod debugging_offsets;
-mod deferred_sync;
 mod diagnosis;
 mod disaster_recovery;
 mod events;
 mod healing;
 mod late_replicas;
 mod moving_in;
+mod read_ahead;
 mod resizing;
 mod share_state;
 

@@ -70,29 +70,16 @@ typedef Broker {
     bool knows_reassignment;
     byte appended_by[BROKERS];
     byte synced_by[BROKERS];
-#ifdef ACKS_ONE
-    byte awaited; /* Somebody may wait for the commit of so many records. */
-#endif
 };
 Broker broker[BROKERS];
 /* Whether the leader has heard of its election. */
 bool is_leading = true;
-/* Its high watermark or readable end, or the start of its epoch if that is higher: its predecessor may have committed so much. */
+/* Its high watermark, or the start of its epoch if that is higher: its predecessor may have committed so much. */
 byte committed_at_most;
 
 /* What producers have been told. */
 byte committed;
 byte writes, epochs, lost_disks;
-
-#ifdef ACKS_ONE
-/* What consumers have seen beyond that, for as long as the promise for it holds. */
-byte shown;
-/* The brokers that have lost records with their power or their disk. */
-byte forgetful;
-/* The records that were written with acks=all, with a bit for each epoch and offset. */
-short with_acks_all;
-#define BIT_OF_LAST(log) (1 << 3 * (LAST_EPOCH(log) - 1) + END(log) - 1)
-#endif
 
 hidden byte i, j, end, best, holders, witnesses, is_appended;
 
@@ -164,47 +151,12 @@ hidden byte i, j, end, best, holders, witnesses, is_appended;
 #define MAY_SHRINK true
 #endif
 
-/* 9 */
-#ifndef WITHOUT_ALL_REPLICAS_BEFORE_SHOWING
-#define MAY_SHOW (MAY_SPARE_A_DISK && holders == me.known_replicas)
-#else
-#define MAY_SHOW (holders == me.known_isr)
-#endif
-
-/* 10 */
-#ifndef WITHOUT_AWAITING_INHERITED_RECORDS
-#define INHERITED END(me.log)
-#else
-#define INHERITED 0
-#endif
-
-/* 11 */
-#ifndef WITHOUT_SHOWN_RECORDS_BEFORE_JOINING
-#define NEEDED_TO_JOIN MAX(committed_at_most, end)
-#else
-#define NEEDED_TO_JOIN committed_at_most
-#endif
-
 /* A new log may have copied a part of any other since. */
 #define MAY_REPLACE(b, base) (EXTENDS(broker[b].log, broker[base].log) || broker[base].state == NEW_LOG)
 
 /* The promise: whoever leads has all that was ever committed. */
 inline check() {
-#ifdef ACKS_ONE
-    /* And all that consumers have seen, unless a second broker has lost records. */
-    assert(leader == NOBODY || EXTENDS(broker[leader].log, shown));
-#endif
     assert(leader == NOBODY || EXTENDS(broker[leader].log, committed))
-}
-
-/* This broker is about to lose all records except those in `kept`. */
-inline forget(kept) {
-#ifdef ACKS_ONE
-    forgetful = forgetful | (me.log != kept) << id;
-    forgetful = (COUNT(forgetful) > 1 -> FIRST : forgetful);
-    shown = (forgetful == FIRST -> 0 : shown);
-#endif
-    me.log = kept
 }
 
 inline stop_leading_and_following(b) {
@@ -214,9 +166,6 @@ inline stop_leading_and_following(b) {
         broker[b].synced_by[i] = 0
     }
     broker[b].follows = NOBODY;
-#ifdef ACKS_ONE
-    broker[b].awaited = 0;
-#endif
     broker[b].epoch = 0;
     broker[b].known_replicas = 0;
     broker[b].known_isr = 0;
@@ -306,35 +255,6 @@ inline commit() {
     check()
 }
 
-#ifdef ACKS_ONE
-/* Consumers see records that are not committed. The high watermark of a leader is at most the end of `committed`. */
-inline show_records() {
-    for (end : 1 .. END(me.log)) {
-        find_holders(end, false);
-        if
-        :: MAY_SHOW && EXTENDS(committed, UP_TO(me.log, me.awaited)) ->
-            /* They never see a record with acks=all that can still be lost. */
-            for (j : 1 .. end) {
-                assert((with_acks_all & BIT_OF_LAST(UP_TO(me.log, j))) == 0 || EXTENDS(committed, UP_TO(me.log, j)))
-            }
-            committed_at_most = (leader == id && is_leading -> NEEDED_TO_JOIN : committed_at_most);
-            shown = (forgetful != FIRST && end > END(shown) -> UP_TO(me.log, end) : shown)
-        :: else
-        fi
-    }
-    check()
-}
-#endif
-
-/* A leader appends a record. Only epochs with records get a number, so there can be any number of elections. */
-#define MAY_WRITE (LEADS(id) && writes < WRITES && (me.epoch > 0 || leader == id && is_leading))
-inline append() {
-    writes++;
-    epochs = epochs + (me.epoch == 0);
-    me.epoch = (me.epoch == 0 -> epochs : me.epoch);
-    me.log = me.log | me.epoch << 2 * END(me.log)
-}
-
 /* Sets `best` to the leader that the reports allow on the word of the eligible replica `base`, or to NOBODY. */
 inline compare_logs(base) {
     witnesses = 0;
@@ -396,13 +316,13 @@ proctype node(byte id) {
         restart()
     }
     :: d_step { /* The power fails, or a sync. */
-        forget(me.disk);
+        me.log = me.disk;
         restart()
     }
     :: d_step { /* The disk is replaced. */
         lost_disks < LOST_DISKS && HAS(replicas, id) ->
         lost_disks++;
-        forget(0);
+        me.log = 0;
         me.disk = 0;
         me.state = NEW_LOG;
         restart()
@@ -423,9 +343,6 @@ proctype node(byte id) {
         if
         :: leader != id || !is_leading ->
             stop_leading_and_following(id);
-#ifdef ACKS_ONE
-            me.awaited = (leader == id -> INHERITED : 0);
-#endif
             committed_at_most = (leader == id -> END(me.log) : committed_at_most)
         :: else
         fi;
@@ -438,23 +355,14 @@ proctype node(byte id) {
         note_sync()
     }
 
-    /* A leader. */
+    /* A leader. Only epochs with records get a number, so there can be any number of elections. */
     :: d_step { /* A producer writes. */
-        MAY_WRITE ->
-        append()
+        LEADS(id) && writes < WRITES && (me.epoch > 0 || leader == id && is_leading) ->
+        writes++;
+        epochs = epochs + (me.epoch == 0);
+        me.epoch = (me.epoch == 0 -> epochs : me.epoch);
+        me.log = me.log | me.epoch << 2 * END(me.log)
     }
-#ifdef ACKS_ONE
-    :: d_step { /* A producer writes with acks=all. The step above is then one with acks=1. */
-        MAY_WRITE ->
-        append();
-        me.awaited = END(me.log);
-        with_acks_all = with_acks_all | BIT_OF_LAST(me.log)
-    }
-    :: d_step { /* It shows consumers what it can. */
-        LEADS(id) ->
-        show_records()
-    }
-#endif
     :: d_step { /* It commits what it can. */
         LEADS(id) && ENOUGH(me.known_isr, me.known_replicas) ->
         commit()

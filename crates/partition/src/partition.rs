@@ -46,7 +46,6 @@ mod conditional_append;
 pub mod consumer_positions;
 pub mod damage;
 pub mod decompressed_limit;
-mod deferred_sync;
 pub mod delayed_fetch;
 pub mod delivery_delay;
 mod directory_history;
@@ -441,11 +440,6 @@ impl Partition {
             Flush::Yes => true,
         };
         let end = log.log_end_offset();
-        // Retention, compaction and tiering wait for the commit of a segment that was just closed.
-        let has_rolled = || self.reader().first_and_active_base().1 == info.base_offset;
-        if has_followers && (commit.acks_all || must_flush || has_rolled()) {
-            self.replication.deferred.await_commit(end);
-        }
         let is_raised = !must_flush && self.commit(&mut log, end);
         if let Some(marker) = &marker {
             self.verifications.revoke_guards(marker, guard);
@@ -497,7 +491,7 @@ impl Partition {
         whole_first_batch: bool,
         source: Source,
     ) -> Result<LogSlice, ReadError> {
-        let below = self.readable_offsets().end_for(isolation);
+        let below = self.offsets().end_for(isolation);
         match (self.reader()).read_via(source, from, below, max_bytes, whole_first_batch) {
             Err(_) if source == Source::Disk && self.is_remote(from) => {
                 self.read_remote_directly(FetchParams {

@@ -278,10 +278,9 @@ impl Writer {
         let leader = is_set(leader.leader_epoch, leader.leader_id.0.into());
         let snapshot = &partition.snapshot_id;
         let snapshot = is_set(snapshot.epoch, snapshot.end_offset);
-        let own = &partition.unknown_tagged_fields;
         varint::put_u32(
             &mut self.out,
-            u32::from(diverging) + u32::from(leader) + u32::from(snapshot) + own.len() as u32,
+            u32::from(diverging) + u32::from(leader) + u32::from(snapshot),
         );
         if diverging {
             self.tagged(DIVERGING_EPOCH_TAG, &partition.diverging_epoch)?;
@@ -291,9 +290,6 @@ impl Writer {
         }
         if snapshot {
             self.tagged(SNAPSHOT_ID_TAG, &partition.snapshot_id)?;
-        }
-        for (tag, value) in own {
-            self.tag(tag.cast_unsigned(), value);
         }
         Ok(())
     }

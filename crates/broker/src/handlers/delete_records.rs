@@ -9,7 +9,6 @@
 //! Internal topics get INVALID_TOPIC_EXCEPTION, topics that are compacted but not deleted POLICY_VIOLATION, and so does
 //! `__remote_log_metadata` while it is in use.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +28,6 @@ use crate::computation::in_order::InOrder;
 use crate::computation::spawn;
 use crate::partition::Partition;
 use crate::partition::manager::PartitionManager;
-use crate::partition::pending_commits::PendingCommits;
 use crate::request::RequestContext;
 use crate::security::Operation;
 use crate::telemetry::events::words::listed;
@@ -75,9 +73,8 @@ impl Handler for DeleteRecords {
         let timeout = Duration::from_millis(timeout_ms);
         let deadline = Instant::now() + timeout;
         let partitions = Arc::clone(broker.partitions());
-        let uncommitted = commit_first(&partitions, &request, &denied, timeout).await;
         // Blocks, because the new log start offset is written to disk.
-        let work = spawn::blocking(move || delete(&partitions, request, &denied, &uncommitted));
+        let work = spawn::blocking(move || delete(&partitions, request, &denied));
         let deleted = work.await.unwrap_or_else(|error| {
             tracing::error!(%error, "cannot delete records");
             Vec::new()
@@ -153,44 +150,11 @@ fn event(of_topic: &[PartitionResult<Deleted>]) -> Option<NewEvent> {
     (!moves.is_empty()).then(|| NewEvent::new(Action::RecordsDeleted, &text).topic(topic))
 }
 
-/// The partitions whose records could not be committed, with the reasons.
-type Failures = BTreeMap<(TopicName, i32), ResponseError>;
-
-/// Wait for the commit of the records to delete. Consumers see those with acks=1 earlier, but a power cut could still give their
-/// offsets to other records.
-async fn commit_first(
-    partitions: &PartitionManager,
-    request: &DeleteRecordsRequest,
-    denied: &[TopicName],
-    timeout: Duration,
-) -> Failures {
-    let mut commits = PendingCommits::default();
-    let topics = request.topics.iter();
-    for topic in topics.filter(|topic| denied.binary_search(&topic.name).is_err()) {
-        for wanted in &topic.partitions {
-            let key = (topic.name.clone(), wanted.partition_index);
-            if let Ok(partition) = find(partitions, &key)
-                && !(0..=partition.offsets().high_watermark.0).contains(&wanted.offset)
-                && let Some(records) = partition.uncommitted_readable()
-            {
-                commits.add(key, &partition, records);
-            }
-        }
-    }
-    commits.limit(timeout);
-    commits.wait().done().await;
-    let outcomes = commits.into_results();
-    let failures = outcomes.filter_map(|(key, outcome)| Some((key, outcome.err()?)));
-    // These records are committed, although the ISR has shrunk since.
-    (failures.filter(|(_, error)| *error != ResponseError::NotEnoughReplicasAfterAppend)).collect()
-}
-
-/// Delete records, except from the topics in `denied` and the partitions in `uncommitted`. Returns the new log start offsets of this broker.
+/// Delete records, except from the topics in `denied`. Returns the new log start offsets of this broker.
 fn delete(
     partitions: &PartitionManager,
     request: DeleteRecordsRequest,
     denied: &[TopicName],
-    uncommitted: &Failures,
 ) -> Results<Deleted> {
     // If a partition is listed twice, the last offset counts, as in Kafka.
     let mut wanted = Vec::new();
@@ -204,8 +168,6 @@ fn delete(
     for (key, offset) in wanted.into_iter().latest() {
         let found = if denied.binary_search(&key.0).is_ok() {
             Err(ResponseError::TopicAuthorizationFailed)
-        } else if let Some(error) = uncommitted.get(&key) {
-            Err(*error)
         } else {
             find(partitions, &key)
         };

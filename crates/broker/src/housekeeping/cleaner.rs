@@ -308,10 +308,9 @@ fn with_stable_offset(
     partition: &Partition,
     now: Timestamp,
 ) -> Option<(Arc<PartitionLog>, Offset)> {
-    // A record is not removed before consumers see the one that replaces it, and that one is committed.
+    // A record is not removed before consumers see the one that replaces it.
     let visible = partition.visible_via(Source::Disk, now).ok()?;
-    let stable = (visible.offsets.last_stable).min(partition.offsets().last_stable);
-    Some((Arc::clone(partition.log()), stable))
+    Some((Arc::clone(partition.log()), visible.offsets.last_stable))
 }
 
 fn log_stats(target: &LogToClean, stats: &CleanStats, took: Duration) {

@@ -98,8 +98,7 @@ config_keys! {
         /// client gets UNKNOWN_TOPIC_OR_PARTITION and retries, as with Apache Kafka.
         Boolean "ottla.auto.create.topics.at.once" = true, ReadOnly, Any, Applied;
         /// Which replicas must fsync a record before it is committed, when a partition has three or more replicas and
-        /// all are in sync: a `majority`, or `all`. With `all`, a stall on any one disk delays producers, and followers
-        /// also fsync records with acks=1 before consumers see them.
+        /// all are in sync: a `majority`, or `all`. With `all`, a stall on any one disk delays producers.
         String "ottla.commit.disks" = "majority", ReadOnly, OneOf(&["majority", "all"]), Applied;
         /// Memory budget of the node, in bytes. Defaults to its cgroup (container) limit. Buffers get fixed shares of
         /// it and all kinds of state share one pool, unless their own keys are set. 0 means no limit.

@@ -126,8 +126,6 @@ impl Partition {
         if must_queue {
             _ = self.flusher.queue(Arc::clone(self));
         }
-        // Followers that defer their fsync have to be told to stop.
-        self.waiters.wake_all();
         end
     }
 

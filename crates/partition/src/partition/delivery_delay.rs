@@ -181,7 +181,7 @@ impl Partition {
     /// The log cannot be read, which is only necessary if the topic has a delay.
     pub async fn visible(self: &Arc<Self>, clock: &dyn Clock) -> Result<Visible, ReadError> {
         if self.delivery_delay.ms() == 0 {
-            return Ok(Visible::all(self.readable_offsets()));
+            return Ok(Visible::all(self.offsets()));
         }
         let now = clock.now();
         match self.visible_via(Source::PageCache, now) {
@@ -200,10 +200,10 @@ impl Partition {
     /// The log cannot be read; see [`ReadError::needs_disk`].
     pub fn visible_via(&self, source: Source, now: Timestamp) -> Result<Visible, ReadError> {
         if self.delivery_delay.ms() == 0 {
-            return Ok(Visible::all(self.readable_offsets()));
+            return Ok(Visible::all(self.offsets()));
         }
         loop {
-            let offsets = self.readable_offsets();
+            let offsets = self.offsets();
             let end = offsets.high_watermark;
             let progress = self.delivery_delay.progress();
             if progress.is_current(end, now) {

@@ -145,11 +145,6 @@ impl FlushedOffset {
         Offset(self.flushed.load(Ordering::Acquire))
     }
 
-    /// Whether a flush is queued or running.
-    pub(super) fn is_queued(&self) -> bool {
-        self.lock().queued
-    }
-
     /// Whether everything below `upto` is on this disk, or on enough others.
     pub(super) fn is_safe(&self, upto: Offset) -> bool {
         self.is_flushed(upto) || self.elsewhere.load(Ordering::Acquire) >= upto.0

@@ -6,7 +6,7 @@
 //!
 //! A fetch tells the leader what the follower has, and the leader answers clients on that ground. So what they must find
 //! after a power failure is on disk before it is reported (`flush_followers`, `save_starts`): the log start offset,
-//! and with `ottla.flush.on.acks.all` all records, unless the leader says that nobody waits for them (`deferred_sync.rs`).
+//! and with `ottla.flush.on.acks.all` all records, because consumers may store their position in any committed one.
 //! Fetching goes on while a log start offset is checkpointed, and reports the earlier one until then. It can also go on
 //! while the disk is late (`ahead_of_disk.rs`), and then reports how much is on disk.
 
@@ -89,25 +89,6 @@ impl Partition {
         (self.can_follow(epoch) && !self.has_unsynced(&log)).then(|| self.position(&log))
     }
 
-    /// As [`Self::position_as_follower`], if this follower has records that are not on disk and may defer their fsync. Also
-    /// returns the offset below which they are on disk.
-    #[doc(hidden)]
-    pub fn position_without_sync(
-        self: &Arc<Self>,
-        epoch: LeaderEpoch,
-    ) -> Option<(LogPosition, Offset)> {
-        if !self.replication.deferred.has_consent() {
-            return None;
-        }
-        let log = self.lock_log();
-        (self.can_follow(epoch) && self.has_unsynced(&log) && self.may_defer_sync(&log)).then(
-            || {
-                self.defer_sync(&log);
-                (self.position(&log), log.durable_offset())
-            },
-        )
-    }
-
     /// As [`Self::position_as_follower`], for a follower that does not wait for its disk. If the log has records that must
     /// be flushed, this requests the flush, and also returns the offset below which they are on disk.
     #[doc(hidden)]
@@ -153,11 +134,7 @@ impl Partition {
     /// Whether the next fetch from the leader of epoch `epoch` has to wait for [`flush_followers`].
     pub fn needs_flush(&self, epoch: LeaderEpoch) -> bool {
         let log = self.lock_log();
-        self.can_follow(epoch) && self.must_flush_to_report(&log)
-    }
-
-    fn must_flush_to_report(&self, log: &Log) -> bool {
-        self.has_unsynced(log) && !self.may_defer_sync(log)
+        self.can_follow(epoch) && self.has_unsynced(&log)
     }
 
     /// Whether the log has records that count for a commit only once they are on disk.
@@ -189,7 +166,7 @@ impl Partition {
         // With the lock held, so that a change of the role ends the wait before the log can be truncated.
         let log = self.lock_log();
         self.can_follow(epoch)
-            && self.must_flush_to_report(&log)
+            && self.has_unsynced(&log)
             && self.flushed_offset.wait_for(log.log_end_offset(), wait)
     }
 
@@ -197,7 +174,7 @@ impl Partition {
         self.follows(epoch) && self.log.failure().is_none()
     }
 
-    pub(super) fn follows(&self, epoch: LeaderEpoch) -> bool {
+    fn follows(&self, epoch: LeaderEpoch) -> bool {
         self.assignment()
             == Assignment {
                 role: Role::Follower,
@@ -286,7 +263,6 @@ impl Partition {
     fn after_truncation(&self, log: &mut Log) {
         self.replication.truncations.fetch_add(1, Ordering::Relaxed);
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
-        self.replication.deferred.reset(log);
         self.flushed_offset.truncate(log.durable_offset());
         // A flush of the removed records would never be done.
         self.flushed_offset.release();

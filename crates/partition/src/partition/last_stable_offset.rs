@@ -61,8 +61,7 @@ impl PartitionOffsets {
 }
 
 impl Partition {
-    /// The current offsets, up to the committed records. Consumers see [`Self::visible`] instead: less in a topic with a
-    /// delay, and more while followers defer their fsync.
+    /// The current offsets. Consumers of a topic with a delay see [`Self::visible`] instead.
     pub fn offsets(&self) -> PartitionOffsets {
         let high_watermark = Offset(self.high_watermark.load(Ordering::Acquire));
         let last_stable = self

@@ -1,8 +1,8 @@
 //! What the leader of a partition decides about its replicas: who is in sync, and up to where records are committed
 //! (`Partition.scala`). Pure: everything else that a decision depends on is in [`DecisionInputs`].
 //!
-//! This file keeps the state current. Each rule has a file of its own: `high_watermark`, `majority`, `readable_end`,
-//! `expand_isr`, `shrink_isr`, `slow_followers`, `min_insync_replicas` and `fewer_replicas`.
+//! This file keeps the state current. Each rule has a file of its own: `high_watermark`, `majority`, `expand_isr`,
+//! `shrink_isr`, `slow_followers`, `min_insync_replicas` and `fewer_replicas`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +23,6 @@ mod fewer_replicas;
 mod high_watermark;
 pub(super) mod majority;
 mod min_insync_replicas;
-mod readable_end;
 mod shrink_isr;
 pub(super) mod slow_followers;
 
@@ -47,8 +46,6 @@ pub struct LeaderState {
     locally_durable_end: Offset,
     /// It is decided here, together with the ISR: a replica must not join while the high watermark passes its end.
     high_watermark: Offset,
-    /// Consumers may have read up to here, also if it is above the high watermark.
-    readable_end: Offset,
     /// Set while a reassignment that leaves fewer replicas waits for this leader.
     fewer_replicas: Option<FewerReplicas>,
 }
@@ -127,7 +124,6 @@ impl LeaderState {
             isr: InSyncReplicas::new(registration.isr.clone(), registration.partition_epoch),
             locally_durable_end: offsets.locally_durable_end,
             high_watermark: offsets.high_watermark,
-            readable_end: offsets.high_watermark,
             fewer_replicas: None,
         };
         state.set_followers(registration, now);
@@ -208,11 +204,6 @@ impl LeaderState {
         self.high_watermark < self.epoch_start
     }
 
-    /// The end of what this leader has committed, or has shown to consumers.
-    fn seen_end(&self) -> Offset {
-        self.high_watermark.max(self.readable_end)
-    }
-
     /// The followers that the controller could elect instead of this leader: those in the ISR, or all if it has none.
     pub(super) fn possible_successors(&self) -> Vec<BrokerId> {
         let all = self.followers.keys().copied();
@@ -236,8 +227,8 @@ impl LeaderState {
     pub(super) fn appended(&mut self, end: Offset, now: Duration) {
         let isr = &self.isr;
         let followers = self.followers.iter_mut();
-        let waiting = followers
-            .filter(|(broker, known)| known.reached() >= end && isr.is_in_maximal(**broker));
+        let waiting =
+            followers.filter(|(broker, known)| known.end >= end && isr.is_in_maximal(**broker));
         waiting.for_each(|(_, follower)| follower.was_caught_up(now));
     }
 
@@ -273,7 +264,6 @@ impl LeaderState {
         if let Some(replica) = self.followers.get_mut(&follower) {
             replica.end = progress.synced.map_or(appended, |it| it.min(appended));
             replica.appended = appended;
-            replica.defers_sync = progress.defers_sync;
         }
     }
 

@@ -50,11 +50,9 @@ impl Partition {
         self.replication.check_min_isr(self.min_isr())?;
         self.check_space(batches.len())?;
         let appended = log.append_as_follower(batches, leader_epoch, now);
-        let upto = log.log_end_offset();
-        // A failed append may have left some of the batches.
-        self.replication.deferred.await_commit(upto);
         appended.inspect_err(|error| self.write_failed(error))?;
         self.replication.appended(end);
+        let upto = log.log_end_offset();
         let must_flush = self.rules().flush_on_acks_all || log.flush_messages_reached();
         let is_raised = !must_flush && self.commit(&mut log, upto);
         drop(log);

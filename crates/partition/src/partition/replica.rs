@@ -30,10 +30,8 @@ pub struct ReplicaFetch {
 pub struct Replica {
     /// The end of its log, as far as that is on its disk if it has to be; -1 until the first fetch.
     pub end: Offset,
-    /// The log end offset. It is above `end` while the follower's disk is late, or it defers its fsync.
+    /// The log end offset. It is above `end` while the follower's disk is late.
     pub(super) appended: Offset,
-    /// It does so with the leader's consent, so it is not lagging.
-    pub(super) defers_sync: bool,
     /// The log start offset; -1 until the first fetch.
     pub log_start: Offset,
     /// The broker epoch of the last fetch.
@@ -52,7 +50,6 @@ impl Replica {
         Self {
             end: Offset(-1),
             appended: Offset(-1),
-            defers_sync: false,
             log_start: Offset(-1),
             broker_epoch: None,
             caught_up_at: is_in_sync.then_some(now),
@@ -98,21 +95,11 @@ impl Replica {
             delay: behind_since.map_or(self.delay, |it| fetch.at.saturating_sub(it)),
             end: fetch.offset,
             appended: fetch.offset,
-            defers_sync: false,
             log_start: fetch.log_start,
             broker_epoch: Some(fetch.broker_epoch),
             caught_up_at: self.caught_up_at.max(caught_up_at),
             last_fetch: Some((fetch.at, fetch.leader_end.max(leader_end))),
         };
-    }
-
-    /// The end of the records that it has as durably as the leader asks for.
-    pub(super) fn reached(&self) -> Offset {
-        if self.defers_sync {
-            self.appended
-        } else {
-            self.end
-        }
     }
 
     /// Whether it is caught up at `now`.
@@ -123,7 +110,7 @@ impl Replica {
         max_lag: Duration,
     ) -> bool {
         let is_recent = |at: Duration| now.saturating_sub(at) <= max_lag;
-        self.reached() == leader_end || self.caught_up_at.is_some_and(is_recent)
+        self.end == leader_end || self.caught_up_at.is_some_and(is_recent)
     }
 }
 

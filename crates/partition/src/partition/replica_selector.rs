@@ -47,10 +47,10 @@ impl Partition {
         let leader = leader.as_deref()?;
         let replicas = leader.isr().committed().iter().filter_map(|broker| {
             let known = leader.follower(*broker)?;
-            let has_offset = known.reached() >= from && known.log_start <= from;
+            let has_offset = known.end >= from && known.log_start <= from;
             (has_offset && is_near(*broker)).then(|| ReplicaView {
                 broker: *broker,
-                end: known.reached(),
+                end: known.end,
                 caught_up_at: known.caught_up_at(),
             })
         });

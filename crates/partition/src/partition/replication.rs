@@ -16,7 +16,6 @@ use crate::lock::order::{OrderedGuard, Rank};
 use crate::metadata::image::{ClusterImage, PartitionRegistration};
 use crate::metadata::lease::Lease;
 use crate::partition::ahead_of_disk::AheadOfDisk;
-use crate::partition::deferred_sync::DeferredSync;
 use crate::partition::flushed_offset::CommitWait;
 use crate::partition::in_sync_replicas::{IsrAnswer, ProposalId};
 use crate::partition::leader_state::majority::OwnDisk;
@@ -71,7 +70,6 @@ pub(super) struct Replication {
     /// Only for followers of compacted topics.
     pub(super) catch_up: Mutex<CatchUp>,
     pub(super) ahead: AheadOfDisk,
-    pub(super) deferred: DeferredSync,
     context: Option<Arc<ReplicaContext>>,
 }
 
@@ -250,7 +248,6 @@ impl Partition {
         if let Some(leader) = leader.as_mut() {
             leader.note_adding_replicas(registration, &self.context().cluster());
         }
-        (self.replication.deferred).lead(registration, &self.context().cluster(), log);
         has_followers.store(true, Ordering::Release);
         drop(leader);
         self.advance_high_watermark(log)
@@ -268,25 +265,22 @@ impl Partition {
         self.advance_high_watermark(log)
     }
 
-    /// Raise the high watermark and the readable end to what all in-sync replicas have.
+    /// Raise the high watermark to what all in-sync replicas have.
     fn advance_high_watermark(&self, log: &mut Log) -> bool {
         let cluster = self.context().cluster();
         let inputs = self.decision_inputs(&cluster);
-        let mut is_more_readable = false;
         let committed = self.replication.lock_leader().as_mut().map(|leader| {
             if self.may_be_ahead() {
                 self.commit_by_majority(leader, &inputs, log);
             }
-            let committed = leader.advance(&inputs);
-            is_more_readable = self.advance_readable_end(leader, &inputs, log);
-            committed
+            leader.advance(&inputs)
         });
         let Some(committed) = committed.filter(|to| *to > self.offsets().high_watermark) else {
-            return is_more_readable;
+            return false;
         };
         let is_raised = self.raise_high_watermark(log, committed);
         self.replication.complete_waits(committed);
-        is_raised || is_more_readable
+        is_raised
     }
 
     /// Commit what a majority of the disks has. Its producers do not wait for this broker's disk any more.
@@ -333,8 +327,6 @@ impl Partition {
             }
             wait.add_step();
             waiting.push((records.upto, wait.clone()));
-            drop(waiting);
-            self.request_commit(records.upto);
         }
     }
 
@@ -364,43 +356,11 @@ impl Partition {
         self: &Arc<Self>,
         follower: BrokerId,
         fetch: &ReplicaFetch,
-    ) -> Result<(), ResponseError> {
-        self.late_follower_fetched(follower, fetch, None)
-    }
-
-    /// As [`Self::follower_fetched`]. If the follower's disk is late, it has only the records below `synced`.
-    ///
-    /// # Errors
-    /// As [`Self::follower_fetched`].
-    #[doc(hidden)]
-    pub fn late_follower_fetched(
-        self: &Arc<Self>,
-        follower: BrokerId,
-        fetch: &ReplicaFetch,
-        synced: Option<Offset>,
-    ) -> Result<(), ResponseError> {
-        let progress = FollowerProgress {
-            synced,
-            ..FollowerProgress::default()
-        };
-        self.follower_progressed(follower, fetch, progress)
-            .map(drop)
-    }
-
-    /// As [`Self::follower_fetched`], with all that a follower can report. Returns the readable end, if it may defer its fsync.
-    ///
-    /// # Errors
-    /// As [`Self::follower_fetched`].
-    #[doc(hidden)]
-    pub fn follower_progressed(
-        self: &Arc<Self>,
-        follower: BrokerId,
-        fetch: &ReplicaFetch,
         progress: FollowerProgress,
-    ) -> Result<Option<Offset>, ResponseError> {
+    ) -> Result<(), ResponseError> {
         let cluster = self.context().cluster();
         let synced = (progress.synced).map_or(fetch.offset, |it| it.min(fetch.offset));
-        let is_late = progress.synced.is_some() && !progress.defers_sync;
+        let is_late = progress.synced.is_some();
         // Whether a follower keeps up depends on what it has received, unless its disk is late.
         let received = progress.read_from.unwrap_or(fetch.offset);
         let kept_up = ReplicaFetch {
@@ -419,9 +379,7 @@ impl Partition {
             let proposal = (leader.expand(follower, &cluster))
                 .or_else(|| leader.confirm_fewer_replicas(self.flushed_offset.get(), &cluster));
             let inputs = self.decision_inputs(&cluster);
-            let can_advance = leader.can_advance(&inputs)
-                || self.has_new_majority(leader, &inputs)
-                || self.next_readable_end(leader, &inputs).is_some();
+            let can_advance = leader.can_advance(&inputs) || self.has_new_majority(leader, &inputs);
             (proposal, can_advance)
         };
         if is_late && self.may_be_ahead() {
@@ -432,7 +390,7 @@ impl Partition {
             self.commit_replicated();
         }
         self.submit(proposal);
-        Ok(self.consent_to_defer(synced))
+        Ok(())
     }
 
     /// Commit what all in-sync replicas have, if this broker leads the partition and they are enough.

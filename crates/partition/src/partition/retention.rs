@@ -100,10 +100,6 @@ impl Partition {
         if self.lacks_first_records() {
             return Ok(());
         }
-        // Only committed records are deleted, so the next check can take these too.
-        if let Some(records) = self.uncommitted_readable() {
-            self.request_commit(records.upto);
-        }
         let reader = self.reader();
         // This comes first, so that it notices segments that leave for the tier after the next line.
         let records = LocalLog::new(reader, self.offsets().high_watermark, now);
@@ -160,7 +156,7 @@ impl Partition {
         }
         let visible = self.visible_via(Source::Disk, now);
         let visible = visible.map_err(|error| DeleteRecordsError::Storage(error.to_string()))?;
-        let end = (visible.offsets.high_watermark).min(self.offsets().high_watermark);
+        let end = visible.offsets.high_watermark;
         let offset = if offset == HIGH_WATERMARK {
             end
         } else {

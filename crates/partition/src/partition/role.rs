@@ -97,9 +97,6 @@ impl Partition {
             Role::Follower | Role::None => self.verifications.clear(),
         }
         self.assignment.store(new);
-        if old != new {
-            self.replication.deferred.reset(&log);
-        }
         if self.may_be_ahead() && !registration.is_some_and(|it| self.can_spare_a_disk(it)) {
             self.replication.ahead.forbid(&log);
         }

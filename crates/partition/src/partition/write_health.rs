@@ -250,7 +250,7 @@ impl Partition {
     pub fn is_ahead_of(&self, followers: &[BrokerId], end: Offset) -> bool {
         self.leader_state().is_some_and(|leader| {
             let mut followers = followers.iter().filter_map(|id| leader.follower(*id));
-            followers.any(|follower| follower.reached() < end)
+            followers.any(|follower| follower.end < end)
         })
     }
 

@@ -359,10 +359,7 @@ impl Fetcher {
             return None;
         }
         let leader_epoch = followed.leader_epoch;
-        let deferred = followed.partition.position_without_sync(leader_epoch);
-        let position = if let Some((position, synced)) = deferred {
-            Some((position, Some(synced)))
-        } else if self.flush == Flush::Late {
+        let position = if self.flush == Flush::Late {
             followed.partition.position_ahead_of_disk(leader_epoch)
         } else {
             let position = followed.partition.position_as_follower(leader_epoch);
@@ -375,10 +372,9 @@ impl Fetcher {
         };
         let progress = FollowerProgress {
             synced,
-            defers_sync: deferred.is_some(),
             read_from: None,
         };
-        if synced.is_none() || progress.defers_sync {
+        if synced.is_none() {
             self.unsynced.remove(&key);
         } else {
             self.unsynced.insert(key);

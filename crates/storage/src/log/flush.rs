@@ -191,8 +191,7 @@ impl Log {
     }
 
     /// Number of bytes that this process has appended since the segments were last synced.
-    #[doc(hidden)]
-    pub fn unsynced_bytes(&self) -> u64 {
+    pub(crate) fn unsynced_bytes(&self) -> u64 {
         u64::try_from(self.appended_bytes() - self.disk.synced_bytes).unwrap_or(0)
     }
 

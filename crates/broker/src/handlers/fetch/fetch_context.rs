@@ -124,7 +124,6 @@ impl SessionUpdate {
             high_watermark: read.status.high_watermark,
             log_start: read.status.log_start_offset,
         };
-        let offsets = offsets.with_readable_end(read.status.readable_end);
         match self {
             Self::None => true,
             Self::Begin { partitions, .. } => {

@@ -54,9 +54,7 @@ impl PartitionRead {
             status.diverging_epoch = read.diverging;
             return Ok(Self::new(status, FetchedRecords::default()));
         }
-        status.readable_end =
-            partition.follower_progressed(query.follower, &read.fetch, progress)?;
-        status.must_sync = progress.defers_sync && status.readable_end.is_none();
+        partition.follower_fetched(query.follower, &read.fetch, progress)?;
         // What it has may have committed more.
         let high_watermark = partition.offsets().high_watermark;
         let is_held_back = read.records.is_some() && partition.holds_back(query.follower);
@@ -67,14 +65,13 @@ impl PartitionRead {
             aborted: None,
         });
         status.high_watermark = high_watermark.0;
-        let readable_end = status.readable_end.unwrap_or(high_watermark);
         let mut read_for_it = Self::new(status, records.unwrap_or_default());
         read_for_it.is_held_back = is_held_back;
         read_for_it.is_throttled = partition.throttles(query.follower);
         let end = read.fetch.leader_end;
         // A follower outside of the ISR joins with one of its fetches.
         read_for_it.is_idle =
-            query.offset >= end && readable_end >= end && partition.is_in_sync(query.follower);
+            query.offset >= end && high_watermark >= end && partition.is_in_sync(query.follower);
         Ok(read_for_it)
     }
 }

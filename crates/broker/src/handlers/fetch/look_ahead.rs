@@ -51,7 +51,7 @@ impl Lookup {
     ) -> Option<Self> {
         let params = FetchParams {
             from: Offset(wanted.fetch_offset),
-            below: partition.readable_offsets().end_for(isolation),
+            below: partition.offsets().end_for(isolation),
             isolation,
             max_bytes: max_bytes.min(u32::try_from(wanted.partition_max_bytes).ok()?),
             whole_first_batch: false,

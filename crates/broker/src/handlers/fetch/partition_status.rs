@@ -6,7 +6,6 @@
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId};
 use ottla_protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
-use ottla_protocol::replica_fields;
 
 use crate::partition::PartitionOffsets;
 
@@ -22,10 +21,6 @@ pub(super) struct PartitionStatus {
     pub(super) diverging_epoch: Option<(LeaderEpoch, Offset)>,
     /// Producer and first offset of each aborted transaction.
     pub(super) aborted: Option<Vec<(ProducerId, Offset)>>,
-    /// Set if the follower may defer its fsync.
-    pub(super) readable_end: Option<Offset>,
-    /// The follower defers it, and has to stop.
-    pub(super) must_sync: bool,
 }
 
 impl PartitionStatus {
@@ -52,8 +47,6 @@ impl PartitionStatus {
             preferred_read_replica: None,
             diverging_epoch: None,
             aborted: None,
-            readable_end: None,
-            must_sync: false,
         }
     }
 
@@ -62,7 +55,6 @@ impl PartitionStatus {
         self.error_code != 0
             || self.diverging_epoch.is_some_and(|(epoch, _)| epoch.0 >= 0)
             || self.preferred_read_replica.is_some()
-            || self.must_sync
     }
 
     /// Fill in a `PartitionData` that has its defaults. Its setters would copy it each time.
@@ -78,9 +70,6 @@ impl PartitionStatus {
         if let Some((epoch, end)) = self.diverging_epoch {
             data.diverging_epoch.epoch = epoch.0;
             data.diverging_epoch.end_offset = end.0;
-        }
-        if let Some(end) = self.readable_end {
-            replica_fields::set_readable_end(data, end);
         }
         data.aborted_transactions = self.aborted.as_deref().map(aborted_transactions);
     }

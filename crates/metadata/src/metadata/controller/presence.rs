@@ -22,7 +22,7 @@ pub const PRESENCE_FEATURE: &str = "ottla.presence";
 pub const FLUSH_FEATURE: &str = "ottla.flush.on.acks.all";
 /// The feature of such a broker, and of a voter, that knows the rules for commits by a majority of the disks.
 pub const MAJORITY_FEATURE: &str = "ottla.majority.commits";
-/// The feature of a broker that knows the fields with which a follower defers its fsync, and fetches while it appends.
+/// The feature of a broker that knows the field with which a follower fetches while it appends.
 pub const REPLICA_FIELDS_FEATURE: &str = "ottla.replica.fields";
 /// The feature of a voter that derives the ELR for every change of a partition, and of a broker that relies on this to
 /// keep its minimum ISR during a reassignment.

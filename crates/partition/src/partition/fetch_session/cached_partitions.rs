@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-use ottla_protocol::ids::{Offset, TopicId};
+use ottla_protocol::ids::TopicId;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::TopicName;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
@@ -101,15 +101,6 @@ impl KnownOffsets {
         high_watermark: -1,
         log_start: -1,
     };
-
-    /// For a response that also has a follower's readable end. A session only looks for changes, and both offsets only
-    /// rise, so their sum stands for the pair.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_readable_end(mut self, end: Option<Offset>) -> Self {
-        self.high_watermark = self.high_watermark.wrapping_add(end.map_or(0, |it| it.0));
-        self
-    }
 }
 
 /// A partition that a fetch reads for its session.

@@ -10,7 +10,6 @@ use crate::partition::replica::Replica;
 impl LeaderState {
     /// Propose that a follower joins the ISR, if it has all committed records and everything from before the leader epoch.
     /// Records between the high watermark and the start of the epoch may be committed, too: only the previous leader knew.
-    /// It also needs those that consumers have seen without a commit, because it could be the next leader.
     /// A follower that cannot write needs all records, because it would hold up the commit of the next one.
     pub(in crate::partition) fn expand(
         &mut self,
@@ -18,7 +17,7 @@ impl LeaderState {
         cluster: &ClusterImage,
     ) -> Option<IsrProposal> {
         let replica = self.followers.get(&follower)?;
-        let is_in_sync = replica.end >= self.seen_end()
+        let is_in_sync = replica.end >= self.high_watermark
             && replica.end >= self.epoch_start
             && (replica.end >= self.locally_durable_end || !self.unwritable.contains(&follower));
         let may_join = !self.isr.is_changing()

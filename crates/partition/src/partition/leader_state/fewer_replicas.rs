@@ -24,7 +24,7 @@ impl LeaderState {
         let is_shrinking = registration.adding_replicas.len() < removing.len();
         self.fewer_replicas = is_shrinking.then(|| FewerReplicas {
             staying: staying.copied().collect(),
-            upto: self.seen_end().max(self.epoch_start),
+            upto: self.high_watermark.max(self.epoch_start),
         });
     }
 

@@ -196,17 +196,6 @@ fn a_follower_joins_the_isr_once_it_has_everything_that_may_be_committed() {
 }
 
 #[test]
-fn a_follower_joins_the_isr_only_with_all_that_consumers_have_seen() {
-    let mut world = World::new(&[ONE, TWO]);
-    world.append(5);
-    world.state.set_readable_end(Offset(15));
-    assert!(world.fetch(THREE, 14));
-    assert_eq!(world.expand(THREE), None);
-    assert!(world.fetch(THREE, 15));
-    assert!(world.expand(THREE).is_some());
-}
-
-#[test]
 fn only_current_processes_of_live_brokers_join() {
     let mut world = World::new(&[ONE]);
     world.fetch(TWO, 10);

@@ -129,7 +129,6 @@ impl PartitionManager {
             let all = topics.iter().flat_map(|topic| topic.partitions());
             all.cloned().collect()
         };
-        partitions.iter().for_each(|it| it.commit_if_idle());
         let offsets: Vec<_> = (partitions.iter())
             .map(|partition| {
                 (

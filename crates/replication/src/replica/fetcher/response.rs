@@ -17,7 +17,6 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::messages::FetchResponse;
 use ottla_protocol::messages::fetch_response::PartitionData;
-use ottla_protocol::replica_fields;
 use ottla_storage::error::AppendError;
 
 use super::truncation::{truncation_offset, truncation_out_of_range};
@@ -139,8 +138,6 @@ impl Fetcher {
         self.set_state(key, state);
         if let Some(followed) = self.partitions.get_mut(&key) {
             followed.is_appending = state == FetchState::Ready;
-            let readable_end = replica_fields::readable_end(data).filter(|_| followed.is_appending);
-            (followed.partition).set_consent_to_defer(asked.leader_epoch, readable_end);
         }
         self.check_synced(key);
         let partition = &self.partitions[&key].partition;

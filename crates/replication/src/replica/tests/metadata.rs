@@ -58,8 +58,6 @@ pub(super) struct Metadata {
     incarnations: i32,
     /// The nodes have the features of Ottla's own. Otherwise they are like those of Apache Kafka.
     pub(super) has_majority_commits: bool,
-    /// From its next start on, this broker registers as Ottla 0.3.0 does.
-    pub(super) old_broker: Option<BrokerId>,
 }
 
 impl Metadata {
@@ -98,7 +96,6 @@ impl Metadata {
             last_id: Cell::new(1_000),
             incarnations: 0,
             has_majority_commits,
-            old_broker: None,
         };
         let features = [
             ("metadata.version", MetadataVersion::MAXIMUM.0),
@@ -234,12 +231,14 @@ impl Metadata {
             .with_log_dirs(vec![directory_of(broker)])
             .with_previous_broker_epoch(previous_epoch);
         if self.has_majority_commits {
-            let names = [PRESENCE_FEATURE, FLUSH_FEATURE, MAJORITY_FEATURE];
-            let newer = (self.old_broker != Some(broker)).then_some(REPLICA_FIELDS_FEATURE);
+            let names = [
+                PRESENCE_FEATURE,
+                FLUSH_FEATURE,
+                MAJORITY_FEATURE,
+                REPLICA_FIELDS_FEATURE,
+            ];
             let feature = |name| Feature::default().with_name(StrBytes::from_static_str(name));
-            request
-                .features
-                .extend(names.into_iter().chain(newer).map(feature));
+            request.features.extend(names.map(feature));
         }
         let heartbeats = Arc::clone(&self.heartbeats);
         let admitted =

@@ -12,7 +12,7 @@ use ottla_protocol::messages::fetch_response::{
     EpochEndOffset, FetchableTopicResponse, PartitionData,
 };
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
-use ottla_protocol::replica_fields::{self, FollowerProgress};
+use ottla_protocol::replica_fields::FollowerProgress;
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::fs::{Source, read_up_to};
 use ottla_storage::read::FileRange;
@@ -335,12 +335,10 @@ impl Node {
             let (offsets, is_error) = (known(data), data.error_code != 0);
             let diverges = data.diverging_epoch.end_offset >= 0;
             let follower = BrokerId(request.replica_state.replica_id.0);
-            let readable_end = replica_fields::readable_end(data);
-            let must_sync = FollowerProgress::of(query).defers_sync && readable_end.is_none();
             let is_idle = |partition: &Arc<Partition>| {
                 let end = partition.reader().log_end_offset().0;
                 query.fetch_offset >= end
-                    && readable_end.map_or(data.high_watermark, |it| it.0) >= end
+                    && data.high_watermark >= end
                     && partition.is_in_sync(follower)
             };
             answers.push(Answer {
@@ -352,7 +350,7 @@ impl Node {
                     .and_then(|topic| topic.replica(PartitionIndex(query.partition)).ok().cloned())
                     .filter(|partition| !is_error && !diverges && is_idle(partition)),
             });
-            if !records.is_empty() || offsets != marked.known || is_error || diverges || must_sync {
+            if !records.is_empty() || offsets != marked.known || is_error || diverges {
                 answer.add(topic, read);
             }
         }
@@ -405,9 +403,7 @@ impl Node {
                 .with_end_offset(end.0);
             return Ok((data, Vec::new()));
         }
-        if let Some(end) = partition.follower_progressed(query.follower, &read.fetch, progress)? {
-            replica_fields::set_readable_end(&mut data, end);
-        }
+        partition.follower_fetched(query.follower, &read.fetch, progress)?;
         let ranges = read.records.map_or_else(Vec::new, |slice| slice.ranges);
         Ok((data, ranges))
     }
@@ -433,11 +429,10 @@ pub(super) struct FetchAnswer {
 }
 
 fn known(data: &PartitionData) -> KnownOffsets {
-    let offsets = KnownOffsets {
+    KnownOffsets {
         high_watermark: data.high_watermark,
         log_start: data.log_start_offset,
-    };
-    offsets.with_readable_end(replica_fields::readable_end(data))
+    }
 }
 
 impl FetchAnswer {

@@ -618,10 +618,6 @@ impl Simulation {
                 break;
             }
             assert!(round < 300, "{:?}", self.metadata.partition());
-            if self.acknowledged.is_some() && round % 10 == 9 {
-                // It syncs what the followers have deferred.
-                BROKERS.into_iter().for_each(|id| self.checkpoint(id));
-            }
             self.round();
             self.note("healing");
             self.check();

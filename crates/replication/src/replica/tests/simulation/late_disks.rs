@@ -13,7 +13,7 @@ use crate::clock::Clock;
 use crate::replica::tests::metadata::{Metadata, SESSION};
 use crate::replica::tests::node::Setup;
 
-mod deferred_sync;
+mod acks_one;
 mod read_ahead;
 
 const ONE: BrokerId = BROKERS[0];

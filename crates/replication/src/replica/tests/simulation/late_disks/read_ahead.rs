@@ -20,9 +20,11 @@ fn with_backlog(count: usize) -> Simulation {
     cluster
 }
 
+/// Broker 2 syncs after each response, as a fetcher's task does.
 fn deliver_all(cluster: &mut Simulation) {
     while !cluster.network.is_empty() {
         cluster.deliver();
+        cluster.node(TWO).unwrap().sync();
     }
 }
 
@@ -44,7 +46,7 @@ fn the_leader_does_not_count_records_that_are_only_received() {
     }
     assert_eq!(cluster.running(TWO).unwrap().end(), Some(Offset(1)));
     let leader = cluster.running(ONE).unwrap().led().unwrap();
-    assert_eq!(leader.readable_offsets().high_watermark, Offset(1));
+    assert_eq!(leader.offsets().high_watermark, Offset(1));
     cluster.acknowledged = Some(Vec::new());
     cluster.heal();
 }
