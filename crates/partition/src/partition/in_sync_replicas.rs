@@ -1,11 +1,14 @@
 //! The ISR of a partition, and a change of it that the controller has not confirmed yet (`PartitionState.java`).
 //!
-//! The leader proposes a change with AlterPartition. A replica that joins already counts while the answer is pending, a
+//! The leader proposes a change with AlterPartition. A replica that joins already counts while the change is pending, a
 //! replica that leaves still does: the [maximal](InSyncReplicas::maximal) ISR is the safe one in both cases, whatever the
 //! controller decides.
+//!
+//! Unlike in Apache Kafka, an accepted change stays pending until it arrives in the metadata. The controller has derived the
+//! ELR from its own `min.insync.replicas`, and only the metadata bring the leader that setting before the new ISR.
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{BrokerId, LeaderEpoch};
+use ottla_protocol::ids::BrokerId;
 
 /// The committed ISR of a partition, and the pending change if there is one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,13 +44,9 @@ pub struct ProposalId {
 /// The controller's answer to a proposed change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IsrAnswer {
-    /// The partition's state after the change, or as it was if it had that ISR already.
+    /// The change was made, or there was nothing to change.
     Accepted {
-        /// The ISR.
-        isr: Vec<BrokerId>,
-        /// The leader epoch.
-        leader_epoch: LeaderEpoch,
-        /// The partition epoch.
+        /// The partition epoch afterwards.
         partition_epoch: i32,
     },
     /// The change was refused.
@@ -109,7 +108,7 @@ impl InSyncReplicas {
         self.committed.len() + usize::from(self.joining().is_some())
     }
 
-    /// Whether the answer to a proposed change is pending.
+    /// Whether a proposed change is pending.
     pub fn is_changing(&self) -> bool {
         self.pending.is_some()
     }

@@ -96,9 +96,7 @@ pub struct IsrProposal {
 /// What follows from an answer of the controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answered {
-    /// The ISR has changed.
-    Changed,
-    /// The proposal is no longer pending, or was refused.
+    /// The proposal is over, or waits for the metadata.
     Settled,
     /// Ask again.
     Retry,
@@ -139,7 +137,7 @@ impl LeaderState {
         epoch_start: Offset,
         now: Duration,
     ) {
-        // An answer of the controller may have arrived before the metadata. It must not end a newer change that is pending.
+        // Metadata that the leader has seen before must not end a change that is pending.
         if registration.partition_epoch <= self.partition_epoch {
             return;
         }
@@ -298,26 +296,13 @@ impl LeaderState {
             return Answered::Settled;
         }
         match answer {
-            IsrAnswer::Accepted {
-                isr,
-                leader_epoch,
-                partition_epoch,
-            } => {
-                if leader_epoch != self.leader_epoch || partition_epoch < self.partition_epoch {
-                    return Answered::Settled;
-                }
+            IsrAnswer::Accepted { partition_epoch } => {
                 if partition_epoch == self.partition_epoch {
-                    // This controller does not wait for a confirmation.
+                    // Nothing has changed, so this controller does not wait for a confirmation.
                     self.fewer_replicas = None;
+                    self.isr.revert();
                 }
-                if self.uncounted.iter().all(|broker| isr.contains(broker)) {
-                    // The reassignment may be complete, which only the metadata will tell.
-                    self.uncounted.clear();
-                }
-                self.isr.commit(isr);
-                self.partition_epoch = partition_epoch;
-                self.assert_leader_in_isr();
-                Answered::Changed
+                Answered::Settled
             }
             IsrAnswer::Refused(error) => match Refusal::of(error) {
                 Refusal::Revert => {

@@ -161,12 +161,15 @@ impl ReplicaContext {
         }
     }
 
+    pub(super) fn count_failed_isr_update(&self) {
+        self.failed_isr_updates.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Count what became of a proposed change of an ISR.
-    pub(super) fn count_isr_update(&self, before: usize, after: usize, is_refused: bool) {
+    pub(super) fn count_isr_update(&self, before: usize, after: usize) {
         let counter = match after.cmp(&before) {
             Less => &self.isr_shrinks,
             Greater => &self.isr_expands,
-            Equal if is_refused => &self.failed_isr_updates,
             Equal => return,
         };
         counter.fetch_add(1, Ordering::Relaxed);

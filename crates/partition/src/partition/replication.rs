@@ -219,10 +219,9 @@ impl Partition {
                 // A follower that cannot write leaves before it is found to lag.
                 let has_lost_follower = isr.committed().iter().any(has_left);
                 leader.apply(registration, epoch_start, now);
-                // The metadata with a proposed change often arrives before the controller's answer.
                 if was_changing || has_lost_follower {
                     let after = leader.isr().committed().len();
-                    self.context().count_isr_update(before, after, false);
+                    self.context().count_isr_update(before, after);
                 }
             }
             None => {
@@ -450,22 +449,11 @@ impl Partition {
 
     /// Apply the controller's answer to a proposed ISR.
     pub fn isr_answered(&self, proposal: ProposalId, answer: IsrAnswer) -> Answered {
-        let is_refused = matches!(answer, IsrAnswer::Refused(_));
-        let mut log = self.lock_log();
-        let answered =
-            (self.replication.lock_leader().as_mut()).map_or(Answered::Settled, |leader| {
-                let before = leader.isr().committed().len();
-                let answered = leader.answered(proposal, answer);
-                let after = leader.isr().committed().len();
-                (self.context()).count_isr_update(before, after, is_refused);
-                answered
-            });
-        let is_raised = answered == Answered::Changed && self.advance_high_watermark(&mut log);
-        drop(log);
-        if is_raised {
-            self.waiters.wake_all();
+        if matches!(answer, IsrAnswer::Refused(_)) {
+            self.context().count_failed_isr_update();
         }
-        answered
+        let mut leader = self.replication.lock_leader();
+        (leader.as_mut()).map_or(Answered::Settled, |it| it.answered(proposal, answer))
     }
 
     /// The lowest log start offset of all live replicas.

@@ -1,11 +1,11 @@
 //! Asks the controller for changes of the ISR (`AlterPartitionManager`): all changes that are due in one request, and only
-//! one request at a time. The state of a partition changes only with the controller's answer.
+//! one request at a time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
+use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
 use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use ottla_protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, BrokerId as WireId, alter_partition_response,
@@ -133,8 +133,6 @@ fn answer(data: &alter_partition_response::PartitionData) -> IsrAnswer {
     match ResponseError::try_from_code(data.error_code) {
         Some(error) => IsrAnswer::Refused(error),
         None => IsrAnswer::Accepted {
-            isr: data.isr.iter().map(|broker| BrokerId(broker.0)).collect(),
-            leader_epoch: LeaderEpoch(data.leader_epoch),
             partition_epoch: data.partition_epoch,
         },
     }

@@ -30,7 +30,6 @@ impl LeaderState {
         own: OwnDisk,
     ) -> Option<Offset> {
         let replicas = self.followers.len() + 1;
-        // The answer to a change of the ISR can come before the metadata, which take the permission away.
         if self.isr.committed().len() < replicas {
             return None;
         }

@@ -12,15 +12,13 @@ use crate::metadata::image::{ClusterImage, PartitionRegistration};
 use crate::partition::NotAppended;
 
 impl LeaderState {
-    /// Take over which replicas a reassignment adds, unless the controller has already answered with a later state.
+    /// Take over which replicas a reassignment adds.
     pub(in crate::partition) fn note_adding_replicas(
         &mut self,
         registration: &PartitionRegistration,
         cluster: &ClusterImage,
     ) {
-        if registration.partition_epoch >= self.partition_epoch {
-            self.uncounted = uncounted_replicas(registration, cluster).to_vec();
-        }
+        self.uncounted = uncounted_replicas(registration, cluster).to_vec();
     }
 
     /// `min.insync.replicas`, but not more than there are replicas (`Partition.effectiveMinIsr`). Apache Kafka also counts

@@ -1,7 +1,7 @@
 //! When a follower leaves the ISR (`Partition.maybeShrinkIsr`): it has not been caught up for
 //! `replica.lag.time.max.ms`. `Replica::is_caught_up` says what counts as caught up.
 //!
-//! The leader checks this periodically, and proposes the smaller ISR to the controller. Until that has confirmed it,
+//! The leader checks this periodically, and proposes the smaller ISR to the controller. Until the metadata have it,
 //! commits still wait for the follower.
 
 use ottla_protocol::ids::BrokerId;

@@ -105,13 +105,18 @@ impl World {
         self.state.shrink(&inputs)
     }
 
-    fn accept(&mut self, proposal: &IsrProposal) -> Answered {
-        let answer = IsrAnswer::Accepted {
-            isr: proposal.isr.iter().map(|(broker, _)| *broker).collect(),
-            leader_epoch: proposal.leader_epoch,
-            partition_epoch: proposal.partition_epoch + 1,
-        };
-        self.state.answered(proposal.id, answer)
+    fn answer(&mut self, proposal: &IsrProposal) {
+        let partition_epoch = proposal.partition_epoch + 1;
+        let answer = IsrAnswer::Accepted { partition_epoch };
+        assert_eq!(self.state.answered(proposal.id, answer), Answered::Settled);
+    }
+
+    /// The controller makes the change, and the metadata arrive.
+    fn accept(&mut self, proposal: &IsrProposal) {
+        self.answer(proposal);
+        self.registration.isr = proposal.isr.iter().map(|(broker, _)| *broker).collect();
+        self.registration.partition_epoch += 1;
+        (self.state).apply(&self.registration, Offset(10), self.now);
     }
 
     fn fence(&mut self, broker_id: BrokerId) {
@@ -189,7 +194,7 @@ fn a_follower_joins_the_isr_once_it_has_everything_that_may_be_committed() {
     world.now += LAG * 2;
     world.append(10);
     assert_eq!(world.advance(), 10, "it counts already");
-    assert_eq!(world.accept(&proposal), Answered::Changed);
+    world.accept(&proposal);
     assert_eq!(world.state.isr().committed(), [ONE, TWO]);
     world.fetch(TWO, 30);
     assert_eq!(world.advance(), 30);
@@ -247,8 +252,9 @@ fn a_follower_that_is_behind_leaves_the_isr_only_when_the_controller_agrees() {
         assert_eq!(world.state.isr().is_changing(), is_pending);
     }
     let again = world.shrink().unwrap();
-    assert_eq!(world.accept(&proposal), Answered::Settled, "a late answer");
-    assert_eq!(world.accept(&again), Answered::Changed);
+    world.answer(&proposal);
+    assert_eq!(world.advance(), 10, "a late answer");
+    world.accept(&again);
     assert_eq!(world.advance(), 20);
 }
 
@@ -314,7 +320,8 @@ fn a_refusal_from_an_earlier_leadership_does_not_end_a_pending_change() {
     let refused = IsrAnswer::Refused(ResponseError::IneligibleReplica);
     world.state.answered(earlier.id, refused);
     assert!(world.state.isr().is_in_maximal(THREE));
-    assert_eq!(world.accept(&pending), Answered::Changed);
+    world.accept(&pending);
+    assert_eq!(world.state.isr().committed(), [ONE, TWO, THREE]);
 }
 
 #[test]
@@ -398,21 +405,33 @@ fn added_replicas_raise_the_minimum_isr_only_under_controllers_that_count_them()
 }
 
 #[test]
-fn the_minimum_isr_rises_with_the_answer_that_may_complete_the_reassignment() {
+fn the_minimum_isr_rises_with_the_metadata_that_complete_the_reassignment() {
     let mut world = adding_two_replicas(REASSIGNMENT_FEATURE);
     for follower in [TWO, THREE] {
         assert!(world.state.has_min_isr(3));
         assert!(world.fetch(follower, 10));
         let proposal = world.expand(follower).unwrap();
-        assert_eq!(world.accept(&proposal), Answered::Changed);
+        world.accept(&proposal);
     }
-    // Metadata from before the answer do not lower it again.
-    world
-        .state
-        .note_adding_replicas(&world.registration, &world.cluster);
+    world.registration.adding_replicas.clear();
+    (world.state).note_adding_replicas(&world.registration, &world.cluster);
     world.append(1);
     world.now += 2 * LAG;
     let proposal = world.shrink().unwrap();
-    assert_eq!(world.accept(&proposal), Answered::Changed);
+    world.accept(&proposal);
     assert!(!world.state.has_min_isr(3));
+}
+
+/// The controller may have a higher `min.insync.replicas`, and so count the follower as eligible.
+#[test]
+fn commits_wait_for_a_follower_until_the_metadata_have_the_smaller_isr() {
+    let mut world = World::new(&[ONE, TWO]);
+    world.fetch(TWO, 10);
+    world.append(5);
+    world.now += 2 * LAG;
+    let proposal = world.shrink().unwrap();
+    world.answer(&proposal);
+    assert_eq!(world.advance(), 10);
+    world.accept(&proposal);
+    assert_eq!(world.advance(), 15);
 }

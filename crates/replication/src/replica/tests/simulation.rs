@@ -35,7 +35,7 @@ pub(crate) enum Fault {
     HighWatermark,
     /// Followers do not notice that their log differs from the leader's.
     NoTruncation,
-    /// Leaders remove replicas from the ISR without asking the controller.
+    /// The controller forgets that leaders have removed replicas from the ISR.
     OwnIsr,
     /// Followers claim to have records that they have only asked for.
     EarlyFetchOffset,

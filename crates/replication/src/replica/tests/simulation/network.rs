@@ -135,11 +135,9 @@ impl Simulation {
         if self.fault != Some(Fault::OwnIsr) {
             return self.metadata.alter_partition(request);
         }
-        // The answer is that of a controller that agrees, but does not remember it.
-        let count = self.metadata.records.len();
+        // The controller agrees and tells the brokers, but does not remember it.
         let image = self.metadata.image.clone();
         let response = self.metadata.alter_partition(request);
-        self.metadata.records.truncate(count);
         self.metadata.image = image;
         response
     }
