@@ -8,7 +8,8 @@ what differs on purpose:
   is not fenced.
 - If one request has two effects on a partition, Apache Kafka decides on both from the state before it. Ours decides one after the other.
 - A second reassignment inherits from the first in Apache Kafka. Ours replaces only its target.
-- Apache Kafka clears the ELR and the last known leader when `min.insync.replicas` changes. Ours derives them again.
+- Apache Kafka clears the ELR and the last known leader when `min.insync.replicas` changes. Ours derives them again, and gives
+  a partition a new epoch when its minimum rises. Such a topic is deleted.
 - Ours takes removed replicas out of the ELR, keeps the minimum ISR during a reassignment, and does not complete one that would stop
   writes. It empties the ELR only when there is a leader. `differs_on_purpose` finds these, and the topic is deleted.
 - If a reassignment removes the last known leader of a partition without one, Apache Kafka's controller fails at the next election.
@@ -183,6 +184,8 @@ class History:
             answer = side.connection.call(api, version, body(side))
             records = [record for record in side.new_records() if not self.is_without_effect(record)]
             results.append((side.normal(answer), records))
+        # Such a record has only its type, its version and the partition.
+        self.diverged |= {record["topic_id"] for record in results[1][1] if record["type"] == "PartitionChange" and len(record) == 4}
         differing = {record.get("topic_id") for one, other in (results, results[::-1]) for record in one[1] if record not in other[1]}
         excused = {name for name in differing if name in self.diverged or self.differs_on_purpose(name, results[0][1])}
         self.diverged |= excused

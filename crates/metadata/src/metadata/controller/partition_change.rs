@@ -83,6 +83,11 @@ impl ElectionRules {
         self.min_isr
     }
 
+    /// The minimum ISR that the ELR relies on, which is 1 without that feature.
+    pub(super) fn min_isr_of_elr(self) -> usize {
+        if self.has_elr { self.min_isr } else { 1 }
+    }
+
     /// The rules for an election of this kind, whatever the topic allows.
     fn for_election(self, election: Election) -> Self {
         Self {
@@ -141,19 +146,10 @@ impl Controller<'_> {
 
     /// The changes that `change` makes to any partitions.
     pub(super) fn changes_by(&self, change: Change<'_>) -> Vec<MetadataRecord> {
-        self.changes_in(self.image.topics.iter(), change)
-    }
-
-    /// The changes that `change` makes to the partitions of these topics.
-    pub(super) fn changes_in<'t>(
-        &self,
-        topics: impl Iterator<Item = &'t TopicImage>,
-        change: Change<'_>,
-    ) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         // There can be many topics, and most have the same configs as others.
         let mut by_configs = BTreeMap::new();
-        for topic in topics {
+        for topic in self.image.topics.iter() {
             let configs = self.image.configs.topic(topic.name());
             let rules =
                 *(by_configs.entry(configs)).or_insert_with(|| self.rules_for_configs(configs));

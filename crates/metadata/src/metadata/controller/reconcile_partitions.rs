@@ -6,27 +6,34 @@ use std::collections::BTreeSet;
 use ottla_protocol::ids::{PartitionIndex, TopicId};
 
 use super::Controller;
-use super::partition_change::{BrokerEvent, ElectionRules};
+use super::partition_change::{BrokerEvent, ELR_FEATURE, ElectionRules};
 use super::presence::controllers_derive_elr;
 use super::update_features::MIN_INSYNC_REPLICAS;
 use crate::metadata::image::{ConfigResourceType, PartitionRegistration};
 use crate::metadata::record::{MetadataRecord, PartitionChangeRecord};
 
 impl Controller<'_> {
-    /// The partition changes that follow from these config records. They take the place of Apache Kafka's
+    /// The partition changes that follow from these records of configs and features. They take the place of Apache Kafka's
     /// ClearElrRecord, which also erases the ELR of partitions without a leader.
+    ///
+    /// The ELR is right only if the leader commits under the same minimum. So a partition gets a new epoch when the controller
+    /// begins to rely on a higher one, and its leader can change the ISR again only after it has read these records.
     pub(super) fn changes_after_configs(&self, records: &[MetadataRecord]) -> Vec<MetadataRecord> {
         let mut names = BTreeSet::new();
         let mut affects_all = false;
         for record in records {
-            if let MetadataRecord::Config(config) = record
-                && config.name == MIN_INSYNC_REPLICAS
-            {
-                if ConfigResourceType(config.resource_type) == ConfigResourceType::TOPIC {
-                    names.insert(config.resource_name.as_str());
-                } else {
-                    affects_all = true;
+            match record {
+                MetadataRecord::Config(config) if config.name == MIN_INSYNC_REPLICAS => {
+                    if ConfigResourceType(config.resource_type) == ConfigResourceType::TOPIC {
+                        names.insert(config.resource_name.as_str());
+                    } else {
+                        affects_all = true;
+                    }
                 }
+                MetadataRecord::FeatureLevel(feature) if feature.name == ELR_FEATURE => {
+                    affects_all |= feature.feature_level > 0;
+                }
+                _ => {}
             }
         }
         if names.is_empty() && !affects_all {
@@ -37,16 +44,31 @@ impl Controller<'_> {
             image: &image,
             ..*self
         };
-        let change = |id, partition: &PartitionRegistration, rules| {
-            let depends_on_min_isr = partition.has_leader()
-                && (partition.is_reassigning() || !partition.eligible_leader_replicas.is_empty());
-            depends_on_min_isr.then(|| after.reconciled(id, partition, BrokerEvent::None, rules))?
+        let topics = if affects_all {
+            Vec::from_iter(image.topics.iter())
+        } else {
+            Vec::from_iter(names.iter().filter_map(|name| image.topics.by_name(name)))
         };
-        if affects_all {
-            return after.changes_by(&change);
+        let mut changes = Vec::new();
+        for topic in topics {
+            let rules = after.rules(topic);
+            let is_raised = rules.min_isr_of_elr() > self.rules(topic).min_isr_of_elr();
+            for (index, partition) in topic.partitions().filter(|(_, it)| it.has_leader()) {
+                let depends_on_min_isr =
+                    partition.is_reassigning() || !partition.eligible_leader_replicas.is_empty();
+                let derive =
+                    || after.reconciled((topic.id(), index), partition, BrokerEvent::None, rules);
+                let new_epoch =
+                    (is_raised && partition.replicas.len() > 1).then(|| PartitionChangeRecord {
+                        topic_id: topic.id(),
+                        partition_id: index,
+                        ..Default::default()
+                    });
+                let change = depends_on_min_isr.then(derive).flatten().or(new_epoch);
+                changes.extend(change.map(MetadataRecord::from));
+            }
         }
-        let topics = names.iter().filter_map(|name| image.topics.by_name(name));
-        after.changes_in(topics, &change)
+        changes
     }
 
     /// The changes that follow the `first` records of a new active controller. They remove former replicas from the ELR, and

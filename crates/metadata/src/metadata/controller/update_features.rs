@@ -102,6 +102,7 @@ impl Controller<'_> {
                 self.elr_safety_records(&mut records);
             }
         }
+        records.extend(self.changes_after_configs(&records));
         Ok(records)
     }
 

@@ -1,11 +1,11 @@
 //! Random sequences of admin operations and faults on one partition, with the real controller and models of five brokers.
 //!
 //! The simulation knows which records were committed. `checks.rs` compares every decision with that, and a failing
-//! sequence is shrunk and printed in the syntax of the suite `sequences`. No step asks for an unclean election, or
-//! destroys the last copy of a record.
+//! sequence is shrunk and printed in the syntax of the suite `sequences`. No step destroys the last copy of a record.
+//! A sequence ends with an unclean election that its topic allows.
 //!
-//! The models leave out retention, compaction, transactions and brokers of Apache Kafka. A leader also sees a new
-//! `min.insync.replicas` before it proposes its next ISR, which real ones do only if their metadata are not delayed.
+//! The models leave out retention, compaction, transactions and most of Apache Kafka's brokers. Their metadata can be
+//! late, and like Kafka's leaders they apply a new ISR as soon as the controller has answered, which Ottla's do not.
 
 mod checks;
 mod faults;
@@ -18,19 +18,25 @@ use std::time::Duration;
 use ottla_protocol::declared::ottla_presence::UNINTERRUPTED;
 use ottla_protocol::testing::{Random, seeds};
 
-use self::step::{Sequence, Step};
+use self::step::{Impairment, Sequence, Step};
 use super::world::{TOPIC, World};
 use super::*;
+use crate::metadata::image::LeaderRecoveryState;
 use crate::metadata::record::{ControllerFeature, RegisterControllerRecord};
 
 const BROKERS: [i32; 5] = [1, 2, 3, 4, 5];
 const STEPS: usize = 40;
+const UNCLEAN: &str = "unclean.leader.election.enable";
+const FLUSH_MESSAGES: &str = "flush.messages";
 /// The time between two contacts of the brokers with the controller.
 const TICK: Duration = Duration::from_secs(1);
 
 /// The invariant that does not hold.
 type Violation = &'static str;
 type Outcome = Result<(), Violation>;
+
+/// No violation, but the end of a sequence: the operator has accepted a loss.
+const ALLOWED_LOSS: Violation = "there is no unclean election";
 
 /// A record is its leader epoch in the upper half, and a serial number in the lower.
 type Record = u32;
@@ -96,6 +102,8 @@ struct Progress {
 struct View {
     partition: PartitionRegistration,
     min_isr: usize,
+    allows_unclean: bool,
+    has_flush_messages: bool,
     image: MetadataImage,
 }
 
@@ -195,6 +203,10 @@ impl Simulation {
             Step::Reassign(ref target) => self.reassign(Some(target))?,
             Step::Cancel => self.reassign(None)?,
             Step::MinIsr { is_default, count } => self.set_min_isr(is_default, count),
+            Step::Unclean(is_on) => self.configure(false, UNCLEAN, is_on.then_some("true")),
+            Step::FlushMessages(is_on) => {
+                self.configure(false, FLUSH_MESSAGES, is_on.then_some("1"))
+            }
             Step::Elect => drop(self.world.run(|it, _| it.elect_preferred_leaders())),
             Step::Elr(is_on) => self.set_elr_feature(is_on),
             Step::Unregister(broker) => self.unregister(broker),
@@ -305,6 +317,13 @@ fn controller_registration(features: &[&str]) -> MetadataRecord {
 }
 
 fn play(sequence: &Sequence) -> Outcome {
+    match play_steps(sequence) {
+        Err(ALLOWED_LOSS) => Ok(()),
+        outcome => outcome,
+    }
+}
+
+fn play_steps(sequence: &Sequence) -> Outcome {
     let mut simulation = Simulation::new(sequence.replicas())?;
     for (step, settles) in &sequence.steps {
         simulation.apply(step)?;
@@ -398,6 +417,37 @@ fn known_sequences_pass() {
     ] {
         let steps = steps.into_iter().map(|step| (step, true)).collect();
         let sequence = Sequence { topic, steps };
+        assert_eq!(play(&sequence), Ok(()), "{sequence}");
+    }
+}
+
+/// Broker 2 leads, and takes broker 3 out of the ISR before it has read the setting that the controller relies on.
+#[test]
+fn a_leader_with_late_metadata_commits_nothing_that_an_eligible_replica_lacks() {
+    let min_isr = |is_default, count| Step::MinIsr { is_default, count };
+    let delay = Step::Impair(2, Impairment::DelayMetadata);
+    for before in [
+        vec![min_isr(false, 1), delay.clone(), min_isr(false, 2)],
+        vec![min_isr(true, 1), delay.clone(), min_isr(true, 2)],
+        vec![
+            min_isr(true, 1),
+            Step::Elr(false),
+            delay.clone(),
+            min_isr(true, 2),
+            Step::Elr(true),
+        ],
+    ] {
+        let after = [
+            Step::Impair(3, Impairment::StallFetcher),
+            Step::Kill(2),
+            Step::Recover(3),
+        ];
+        let steps = before
+            .into_iter()
+            .chain(after)
+            .map(|step| (step, true))
+            .collect();
+        let sequence = Sequence { topic: 'b', steps };
         assert_eq!(play(&sequence), Ok(()), "{sequence}");
     }
 }

@@ -28,6 +28,8 @@ impl View {
         Self {
             partition,
             min_isr: min_isr.unwrap().parse().unwrap(),
+            allows_unclean: layers[0].contains_key(UNCLEAN),
+            has_flush_messages: layers[0].contains_key(FLUSH_MESSAGES),
             image,
         }
     }
@@ -56,11 +58,20 @@ impl Simulation {
             let after = View::of(image);
             check_lists(&self.latest().partition, &after.partition)?;
             check_evidence(self.latest(), &after)?;
+            self.check_unclean_election(&after)?;
             self.views.push(after);
             self.check_logs()?;
             self.check_reassignment()?;
         }
         Ok(())
+    }
+
+    fn check_unclean_election(&self, after: &View) -> Outcome {
+        let partition = &after.partition;
+        let is_unclean = partition.leader_recovery_state == LeaderRecoveryState::Recovering
+            && partition.has_leader()
+            && partition.leader != self.latest().partition.leader;
+        require(!is_unclean || !after.allows_unclean, ALLOWED_LOSS)
     }
 
     /// Every member of the ISR or the ELR has all committed records, or will report that it may not.

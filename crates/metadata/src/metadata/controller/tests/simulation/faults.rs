@@ -2,7 +2,6 @@
 
 use ottla_protocol::declared::ottla_presence::{INCOMPLETE, UNSYNCED};
 
-use super::step::Impairment;
 use super::*;
 
 impl Simulation {

@@ -6,9 +6,10 @@ use ottla_protocol::messages::alter_partition_reassignments_request::{
 use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
+use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
 use ottla_protocol::messages::{
     AlterPartitionReassignmentsRequest, IncrementalAlterConfigsRequest, TopicName,
-    UnregisterBrokerRequest,
+    UnregisterBrokerRequest, UpdateFeaturesRequest,
 };
 
 use super::*;
@@ -48,9 +49,15 @@ impl Simulation {
     }
 
     pub(super) fn set_min_isr(&mut self, is_default: bool, count: usize) {
+        self.configure(is_default, "min.insync.replicas", Some(&count.to_string()));
+    }
+
+    /// Set or delete a config of the topic, or its default in the cluster.
+    pub(super) fn configure(&mut self, is_default: bool, name: &str, value: Option<&str>) {
         let config = AlterableConfig::default()
-            .with_name(text("min.insync.replicas"))
-            .with_value(Some(text(&count.to_string())));
+            .with_name(text(name))
+            .with_config_operation(value.is_none().into())
+            .with_value(value.map(text));
         let resource = AlterConfigsResource::default().with_configs(vec![config]);
         let resource = if is_default {
             resource.with_resource_type(ConfigResourceType::BROKER.0)
@@ -66,11 +73,13 @@ impl Simulation {
     }
 
     pub(super) fn set_elr_feature(&mut self, is_on: bool) {
-        let record = FeatureLevelRecord {
-            name: ELR_FEATURE.to_owned(),
-            feature_level: i16::from(is_on),
-        };
-        self.world.append(record.into());
+        let update = FeatureUpdateKey::default()
+            .with_feature(text(ELR_FEATURE))
+            .with_max_version_level(is_on.into())
+            .with_upgrade_type(if is_on { 1 } else { 2 });
+        let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
+        let response = self.world.run(|it, _| it.update_features(&request, 2));
+        assert_eq!(response.error_code, 0, "{response:?}");
     }
 
     /// Only a drained broker is unregistered. Its disk stays, in case it is added again.

@@ -11,7 +11,6 @@ use ottla_protocol::messages::{
 };
 
 use super::*;
-use crate::metadata::image::LeaderRecoveryState;
 
 impl View {
     /// The number of disks that commit a record while all replicas are in sync.
@@ -25,6 +24,8 @@ impl View {
         self.needed_disks() < partition.replicas.len()
             && partition.isr.len() == partition.replicas.len()
             && !partition.is_reassigning()
+            && !self.allows_unclean
+            && !self.has_flush_messages
     }
 }
 
@@ -284,7 +285,7 @@ impl Simulation {
         let view = &self.views[view];
         let process = self.world.processes[broker as usize].as_ref().unwrap();
         let leader = process.state.leader.as_ref().unwrap();
-        if leader.proposed.is_some() || view.min_isr != self.latest().min_isr {
+        if leader.proposed.is_some() {
             return false;
         }
         let Some(isr) = self.wanted_isr(broker, view, leader) else {

@@ -16,6 +16,10 @@ pub(super) enum Step {
         is_default: bool,
         count: usize,
     },
+    /// `unclean.leader.election.enable`
+    Unclean(bool),
+    /// The topic gets or loses `flush.messages`, with which commits need all disks.
+    FlushMessages(bool),
     /// A preferred election.
     Elect,
     /// The feature of eligible leader replicas is turned on or off.
@@ -101,7 +105,7 @@ fn draw(random: &mut Random, down: &[i32]) -> Step {
     } else {
         random.one_of(down)
     };
-    match random.below(200) {
+    match random.below(216) {
         0..38 => {
             let mut target = BROKERS[..random.one_of(&[3, 3, 4, 5])].to_vec();
             random.shuffle(&mut target);
@@ -129,13 +133,15 @@ fn draw(random: &mut Random, down: &[i32]) -> Step {
         148..152 => Step::ReplaceDisk(absent),
         152..155 => Step::Failover,
         155..158 => Step::Impair(broker, Impairment::Isolate),
-        158..162 => Step::Impair(broker, Impairment::DelayMetadata),
-        162..166 => Step::Impair(broker, Impairment::StallFetcher),
-        166..172 => Step::Impair(broker, Impairment::SlowDisk),
-        172..180 => Step::Recover(broker),
-        180..184 => Step::Write,
-        184..193 => Step::Work(broker),
-        193..196 => Step::Read(broker),
+        158..167 => Step::Impair(broker, Impairment::DelayMetadata),
+        167..175 => Step::Impair(broker, Impairment::StallFetcher),
+        175..181 => Step::Impair(broker, Impairment::SlowDisk),
+        181..189 => Step::Recover(broker),
+        189..193 => Step::Write,
+        193..202 => Step::Work(broker),
+        202..205 => Step::Read(broker),
+        205..208 => Step::Unclean(random.chance(40)),
+        208..212 => Step::FlushMessages(random.chance(50)),
         _ => Step::Tick,
     }
 }
