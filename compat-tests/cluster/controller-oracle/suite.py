@@ -11,7 +11,8 @@ what differs on purpose:
 - Apache Kafka clears the ELR and the last known leader when `min.insync.replicas` changes. Ours derives them again, and gives
   a partition a new epoch when its minimum rises. Such a topic is deleted.
 - Ours takes removed replicas out of the ELR, keeps the minimum ISR during a reassignment, and does not complete one that would stop
-  writes. It empties the ELR only when there is a leader. `differs_on_purpose` finds these, and the topic is deleted.
+  writes. It empties the ELR only when there is a leader, and elects a replica that is being added only on request.
+  `differs_on_purpose` finds these, and the topic is deleted.
 - If a reassignment removes the last known leader of a partition without one, Apache Kafka's controller fails at the next election.
   Such a topic is deleted. It also fails when a directory does that had a deleted partition with an empty ISR.
 - For the size of an ELR, Apache Kafka limits `min.insync.replicas` to the replicas of partition 0, and ours to those of the partition,
@@ -209,7 +210,7 @@ class History:
         minimum = self.min_isr[name]
         has_former_replicas = not set(after["elr"] + after["last_known_elr"]) <= set(after["replicas"])
         is_moving = any(state["adding"] + state["removing"] for state in (before, after)) or before["replicas"] != after["replicas"]
-        is_small = len(after["isr"]) < minimum or before["leader"] == NO_LEADER
+        is_small = len(after["isr"]) < minimum or before["leader"] == NO_LEADER or after["leader"] not in before["isr"]
         if self.has_elr:
             keeps_elr = after["leader"] == NO_LEADER and len(after["isr"]) >= min(minimum, len(after["replicas"]))
         else:

@@ -128,6 +128,7 @@ impl Controller<'_> {
                 broker: *broker,
                 is_trusted: trusted.contains(broker),
                 has_led_last: partition.last_known_elr.contains(broker),
+                is_being_added: partition.adding_replicas.contains(broker),
                 is_registered: self.image.cluster.broker(*broker).is_some(),
                 is_running: running.contains(broker),
                 is_active,

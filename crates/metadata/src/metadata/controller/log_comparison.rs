@@ -8,7 +8,7 @@
 //! |---|---|
 //! | one is back with its log | that one, or any replica whose log is shown to supersede it |
 //! | those that are back have crashed while their disks could be late | the same, once enough replicas are back as *witnesses* |
-//! | all are away | none, unless unclean elections are allowed |
+//! | all are away | none, unless unclean elections are allowed and a replica is back that no reassignment is adding |
 //! | all have lost records, or there are none | the longest log, once the last leader is back; if that has lost records too, once all replicas are |
 //!
 //! A record can be committed when only a majority of the disks has it. One of these is among the witnesses, if they are more
@@ -39,6 +39,8 @@ pub(super) struct Candidate<'a> {
     pub(super) is_trusted: bool,
     /// It was the leader before there was none.
     pub(super) has_led_last: bool,
+    /// A running reassignment adds it.
+    pub(super) is_being_added: bool,
     pub(super) is_registered: bool,
     /// A process of its broker is connected to the controller.
     pub(super) is_running: bool,
@@ -185,9 +187,10 @@ pub(super) fn choose(
         .find(|it| it.has_led_last && !it.has_lost_records() && !it.has_history(UNSYNCED));
     let is_last_resort =
         !candidates.iter().any(is_trusted) && last_leader.map_or(are_all_back, Candidate::is_ready);
-    // Availability is no reason to make all other replicas give up everything.
-    let is_blank = longest.has_lost_records() && longest.rank().0 == 0;
-    let is_allowed = allows_unclean && (!is_blank || are_all_back);
+    // Availability is no reason to make all other replicas give up everything, and a move is none to lose what its source has.
+    let is_blank = |it: &Candidate<'_>| it.has_lost_records() && it.rank().0 == 0;
+    let has_substitute = ready().any(|it| !is_blank(it) && !it.is_being_added);
+    let is_allowed = allows_unclean && (has_substitute || are_all_back);
     let (leader, is_unclean) = (longest.broker, true);
     ((is_last_resort || is_allowed) && !must_wait(longest, candidates, now))
         .then_some(Choice { leader, is_unclean })

@@ -64,6 +64,8 @@ pub(super) struct ElectionRules {
     has_elr: bool,
     min_isr: usize,
     allows_unclean: bool,
+    /// An operator has asked for an unclean election.
+    is_forced: bool,
     elects_preferred: bool,
     /// Brokers that report their logs are left to `elect_by_logs.rs`, unless they are in sync with a leader.
     waits_for_logs: bool,
@@ -92,6 +94,7 @@ impl ElectionRules {
     fn for_election(self, election: Election) -> Self {
         Self {
             allows_unclean: election == Election::Unclean,
+            is_forced: election == Election::Unclean,
             elects_preferred: election == Election::Preferred,
             waits_for_logs: election == Election::Preferred,
             ..self
@@ -185,6 +188,7 @@ impl Controller<'_> {
             has_elr: self.has_elr(),
             min_isr: min_isr.and_then(|it| usize::try_from(it).ok()).unwrap_or(1),
             allows_unclean: matches!(allows_unclean, Some(Value::Boolean(true))),
+            is_forced: false,
             elects_preferred: false,
             waits_for_logs: true,
             bumps_epoch_on_isr_shrink: version < MetadataVersion(12),

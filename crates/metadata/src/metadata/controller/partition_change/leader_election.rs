@@ -3,6 +3,7 @@
 //! come next, and then the last known leader. A sole replica is always that, even if its entry was erased.
 //!
 //! Any other replica may have lost records. It is elected only with `unclean.leader.election.enable`, or on request.
+//! One that a reassignment is still copying needs the request: its election would go on to delete the source.
 
 use ottla_protocol::ids::BrokerId;
 
@@ -54,10 +55,9 @@ pub(super) fn elect(
     if let Some(last) = last_known.filter(|broker| is_available(*broker)) {
         return unclean(last);
     }
-    let any = replicas
-        .iter()
-        .copied()
-        .find(|broker| is_available(*broker));
+    let any = replicas.iter().copied().find(|broker| {
+        is_available(*broker) && (rules.is_forced || !partition.adding_replicas.contains(broker))
+    });
     match any.filter(|_| rules.allows_unclean) {
         Some(broker) => unclean(broker),
         None => clean(NO_LEADER),

@@ -2,6 +2,8 @@ use ottla_protocol::messages::elect_leaders_request::TopicPartitions;
 use ottla_protocol::messages::{ElectLeadersRequest, TopicName};
 
 use super::*;
+use crate::metadata::image::ConfigResourceType;
+use crate::metadata::record::{ConfigRecord, PartitionChangeRecord};
 
 fn elect(cluster: &mut Cluster, election: i8, partitions: Option<&[i32]>) -> Vec<(i32, i16)> {
     let topics = partitions.map(|partitions| {
@@ -64,6 +66,31 @@ fn unclean_election_elects_any_available_replica() {
         elected.leader_recovery_state,
         crate::metadata::image::LeaderRecoveryState::Recovering
     );
+}
+
+#[test]
+fn a_replica_that_is_being_added_is_elected_only_on_request() {
+    let mut cluster = cluster(&[(&[2, 3], &[3], -1)]);
+    let adding = PartitionChangeRecord {
+        topic_id: cluster.topic("t").id(),
+        partition_id: PartitionIndex(0),
+        adding_replicas: Some(vec![BrokerId(2)]),
+        ..Default::default()
+    };
+    let allowed = ConfigRecord {
+        resource_type: ConfigResourceType::TOPIC.0,
+        resource_name: "t".to_owned(),
+        name: "unclean.leader.election.enable".to_owned(),
+        value: Some("true".to_owned()),
+    };
+    cluster.apply(Decision {
+        records: vec![adding.into(), allowed.into()],
+        response: (),
+    });
+    cluster.run(|controller| controller.elect_unclean_leaders());
+    assert!(!cluster.partition("t", 0).has_leader());
+    assert_eq!(elect(&mut cluster, UNCLEAN, Some(&[0])), [(0, 0)]);
+    assert_eq!(cluster.partition("t", 0).leader, BrokerId(2));
 }
 
 #[test]

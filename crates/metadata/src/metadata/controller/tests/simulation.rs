@@ -453,6 +453,23 @@ fn a_leader_with_late_metadata_commits_nothing_that_an_eligible_replica_lacks() 
 }
 
 #[test]
+fn a_move_waits_for_its_source_even_if_unclean_elections_are_allowed() {
+    for away in [Step::Stop(1), Step::Kill(1)] {
+        let stall = Step::Impair(2, Impairment::StallFetcher);
+        let steps = [
+            Step::Unclean(true),
+            stall,
+            Step::Reassign(vec![2]),
+            away,
+            Step::Start(1),
+        ];
+        let steps = steps.into_iter().map(|step| (step, true)).collect();
+        let sequence = Sequence { topic: 'a', steps };
+        assert_eq!(play_steps(&sequence), Ok(()), "{sequence}");
+    }
+}
+
+#[test]
 fn a_failing_sequence_is_shrunk_to_the_steps_that_matter() {
     let mut sequence = Sequence::generate(&mut Random(1), 'a', STEPS);
     let needed = [

@@ -71,7 +71,24 @@ impl Simulation {
         let is_unclean = partition.leader_recovery_state == LeaderRecoveryState::Recovering
             && partition.has_leader()
             && partition.leader != self.latest().partition.leader;
-        require(!is_unclean || !after.allows_unclean, ALLOWED_LOSS)
+        if !is_unclean || !after.allows_unclean {
+            return Ok(());
+        }
+        let before = &self.latest().partition;
+        let is_original = |broker: &&BrokerId| !before.adding_replicas.contains(broker);
+        let mut originals = before.replicas.iter().filter(is_original);
+        let was_trusted = before.isr.contains(&partition.leader)
+            || before.eligible_leader_replicas.contains(&partition.leader);
+        require(
+            was_trusted
+                || before.last_known_elr.contains(&partition.leader)
+                || originals.any(|it| after.image.cluster.is_active(*it))
+                || self.disks[partition.leader.0 as usize]
+                    .log
+                    .starts_with(&self.committed),
+            "a half-copied replica is not elected while all original ones are away",
+        )?;
+        Err(ALLOWED_LOSS)
     }
 
     /// Every member of the ISR or the ELR has all committed records, or will report that it may not.
