@@ -2,8 +2,8 @@
 //! that is nearly full (`full_disk`). No I/O.
 //!
 //! Each look begins with the metadata and the brokers' latest reports. Its moves are ordinary reassignments, so an old replica
-//! stays until the new one is in sync. It never changes or cancels a running one, whoever has started it. Only clocks are
-//! kept from one look to the next. A new controller starts them again, which can only delay a move.
+//! stays until the new one is in sync. It changes a running one only to replace a dead broker in its target. Only
+//! clocks are kept from one look to the next. A new controller starts them again, which can only delay a move.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -39,12 +39,14 @@ impl Controller<'_> {
             return None;
         }
         let mut replicas = partition.replicas.clone();
+        replicas.retain(|it| !partition.removing_replicas.contains(it));
         *replicas.iter_mut().find(|it| **it == planned.from)? = planned.to;
         self.put_demoted_last(&mut replicas);
         let position = replicas.iter().position(|it| *it == planned.to)?;
         let target = Target::reassigning(partition, replicas);
         let mut record = self.reassigned_change(planned.partition, partition, target, rules)?;
         if let Some(directories) = &mut record.directories
+            && !partition.is_replica(planned.to)
             && to.record().log_dirs.contains(&planned.directory)
         {
             directories[position] = planned.directory;

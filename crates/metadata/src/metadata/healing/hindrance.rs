@@ -39,7 +39,7 @@ impl Hindrance {
             ),
             Self::Reassigning => (
                 "other moves of partitions are running",
-                "Healing changes no running move. One to a dead broker never ends: cancel it with `ottla cluster rebalance --cancel`.",
+                "Wait for them, or cancel them with `ottla cluster rebalance --cancel`.",
             ),
             Self::RecentlyPlaced => (
                 "partitions were moved there within the last day",

@@ -169,7 +169,9 @@ impl<'a> Survey<'a> {
         from: BrokerId,
     ) -> Result<Replacement, Hindrance> {
         let Known { id, registration } = self.known[at];
-        if registration.is_reassigning() {
+        let is_fenced = (self.view.image.cluster.broker(from)).is_some_and(|it| it.record().fenced);
+        // A move that waits for a dead broker would never end.
+        if registration.is_reassigning() && !is_fenced {
             return Err(Hindrance::Reassigning);
         }
         if !registration.has_leader() {
@@ -189,7 +191,7 @@ impl<'a> Survey<'a> {
             partition: id,
             partition_epoch: registration.partition_epoch,
             from,
-            is_fenced: (self.view.image.cluster.broker(from)).is_some_and(|it| it.record().fenced),
+            is_fenced,
             to,
             directory: self.disks_of(to)[disk].id,
         })

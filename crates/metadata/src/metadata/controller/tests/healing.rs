@@ -288,7 +288,7 @@ fn a_dead_broker_keeps_what_may_be_the_only_good_copy() {
 }
 
 #[test]
-fn an_operators_move_is_left_alone_even_if_it_begins_after_the_look() {
+fn an_operators_move_that_begins_after_the_look_is_planned_for_again() {
     let mut watched = Watched::new(&[&[1, 2, 3]]);
     watched.fence(3);
     watched.pass(DEAD_AFTER);
@@ -301,7 +301,32 @@ fn an_operators_move_is_left_alone_even_if_it_begins_after_the_look() {
         ),
         (1, 0)
     );
-    watched.assert_blocked("other moves of partitions are running: t-0");
+    // Only the dead broker is replaced in its target.
+    assert_eq!(watched.pass(10), (1, String::new()));
+    let replicas = watched.replicas(0);
+    assert!(
+        replicas.starts_with(&[1, 4]) && replicas[2] != 3,
+        "{replicas:?}"
+    );
+}
+
+#[test]
+fn a_move_that_waits_for_a_dead_broker_gets_another_target() {
+    let mut watched = Watched::new(&[&[1], &[1, 2, 4]]);
+    watched.edit = |it| it.disks[0].is_cordoned = [1, 2, 4].contains(&it.broker_id.0);
+    watched.reassign(0, Some(&[3]));
+    watched.reassign(1, Some(&[1, 2, 3]));
+    watched.fence(3);
+    assert_eq!(watched.pass(DEAD_AFTER + 10), (2, String::new()));
+    assert_eq!(
+        [0, 1].map(|it| watched.replicas(it)),
+        [vec![5, 1], vec![1, 2, 5, 4]]
+    );
+    for index in 0..2 {
+        let partition = watched.cluster.partition("t", index);
+        assert_eq!(partition.adding_replicas, [BrokerId(5)]);
+        assert_eq!(partition.leader, BrokerId(1));
+    }
 }
 
 #[test]
