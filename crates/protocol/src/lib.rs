@@ -7,6 +7,7 @@
 pub mod api;
 pub mod compression;
 pub mod declared;
+pub mod deletion_fields;
 pub mod fetch_frame;
 pub mod fetch_request;
 mod frame;

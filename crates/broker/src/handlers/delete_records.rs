@@ -6,6 +6,9 @@
 //! is not an error. A broker that loses the leadership while it waits answers NOT_LEADER_OR_FOLLOWER, because the next
 //! leader may still have the records.
 //!
+//! Unlike in Apache Kafka, an offset can be above the high watermark while the ISR is below `min.insync.replicas`
+//! (`partition/retention/uncommitted.rs`).
+//!
 //! Internal topics get INVALID_TOPIC_EXCEPTION, topics that are compacted but not deleted POLICY_VIOLATION, and so does
 //! `__remote_log_metadata` while it is in use.
 
@@ -73,6 +76,7 @@ impl Handler for DeleteRecords {
         let timeout = Duration::from_millis(timeout_ms);
         let deadline = Instant::now() + timeout;
         let partitions = Arc::clone(broker.partitions());
+        prepare(&partitions, &request, &denied, deadline).await;
         // Blocks, because the new log start offset is written to disk.
         let work = spawn::blocking(move || delete(&partitions, request, &denied));
         let deleted = work.await.unwrap_or_else(|error| {
@@ -148,6 +152,29 @@ fn event(of_topic: &[PartitionResult<Deleted>]) -> Option<NewEvent> {
         listed(&moves)
     );
     (!moves.is_empty()).then(|| NewEvent::new(Action::RecordsDeleted, &text).topic(topic))
+}
+
+/// Wait until the controller allows the deletion of uncommitted records, where the request names any.
+async fn prepare(
+    partitions: &PartitionManager,
+    request: &DeleteRecordsRequest,
+    denied: &[TopicName],
+    deadline: Instant,
+) {
+    let mut waiting = Vec::new();
+    for topic in (request.topics.iter()).filter(|it| denied.binary_search(&it.name).is_err()) {
+        for wanted in &topic.partitions {
+            let key = (topic.name.clone(), wanted.partition_index);
+            waiting.extend(find(partitions, &key).map(|it| (it, Offset(wanted.offset))));
+        }
+    }
+    loop {
+        waiting.retain(|(partition, offset)| partition.prepare_deletion(*offset));
+        if waiting.is_empty() || Instant::now() >= deadline {
+            return;
+        }
+        sleep(REPLICAS_PERIOD).await;
+    }
 }
 
 /// Delete records, except from the topics in `denied`. Returns the new log start offsets of this broker.

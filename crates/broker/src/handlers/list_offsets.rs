@@ -8,7 +8,8 @@
 //! For a consumer, the earliest offset is that of the first batch that has not expired. See [`skips_expired`] for who gets
 //! the log start offset instead.
 //!
-//! The replica id -2 is for debugging: a follower answers too, and the end offset is that of the replica's log.
+//! The replica id -2 is for debugging: a follower answers too, and the end offset is that of the replica's log. A query
+//! that is marked for a deletion also finds the uncommitted records that DeleteRecords can reach.
 //!
 //! *Versions*: v0 returns the base offsets of segments, see `v0.rs`; v2 adds the isolation level (KIP-98); v4 leader
 //! epochs (KIP-320); v7 the largest timestamp (KIP-734); v8, v9 and v11 tiered storage (KIP-405, KIP-1005,
@@ -18,7 +19,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 use ottla_protocol::list_offsets_v0::ListOffsetsRequestV0;
 use ottla_protocol::messages::list_offsets_request::ListOffsetsPartition;
@@ -26,6 +26,7 @@ use ottla_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use ottla_protocol::{ResponseError, deletion_fields};
 
 use super::outcomes::{NO_MESSAGE, by_name};
 use super::{Api, Errors, Handler, ResponseFuture, ThrottleTime};
@@ -256,11 +257,15 @@ async fn find(
     let visible = partition.visible(broker.clock().as_ref()).await;
     let failed = |error| partition.report_read_failure(partition.offsets().high_watermark, &error);
     let visible = visible.map_err(failed)?;
-    let end = match view.isolation {
+    // A search that ended earlier than the last query for the end would have newer records deleted.
+    let sees_all = deletion_fields::is_for_deletion(query)
+        && (query.timestamp >= 0 || partition.uncommitted_deletable_end().is_some());
+    let isolation = view.isolation.filter(|_| !sees_all);
+    let end = match isolation {
         Some(isolation) => visible.offsets.end_for(isolation),
         None => partition.reader().log_end_offset(),
     };
-    let is_behind = view.isolation.is_some() && partition.is_behind_previous_leader();
+    let is_behind = isolation.is_some() && partition.is_behind_previous_leader();
     let at = |offset| {
         // An empty log has no epochs; its next record will have the current leader epoch.
         let epoch = partition.reader().epoch_at(offset);

@@ -31,7 +31,8 @@ pub(super) enum Readers {
     /// They may be of both kinds. The log ends at the high watermark, but only committed records count for `-N`, so that
     /// each reader finds at least N.
     Unknown,
-    /// As `Unknown`, but they may also be at expired records, which new readers skip.
+    /// As `Unknown`, but they may also be at expired records, which new readers skip. The log ends where a deletion can
+    /// reach.
     Any,
 }
 
@@ -70,7 +71,8 @@ pub(super) async fn locate_for(
     let with_expired = readers == Readers::Any || matches!(place, Place::Offset(_) | Place::End);
     let offsets = async |spec| {
         let query = OffsetQuery::new(spec, committed)
-            .with_expired(with_expired && spec != OffsetSpec::Latest);
+            .with_expired(with_expired && spec != OffsetSpec::Latest)
+            .for_deletion(readers == Readers::Any);
         client.offsets_in(selection, query).await
     };
     let starts = offsets(OffsetSpec::Earliest).await?;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_lag::OttlaLagRequest;
+use ottla_protocol::deletion_fields;
 use ottla_protocol::ids::{Offset, PartitionIndex, Timestamp, TopicPartition};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::{BrokerId, ListOffsetsRequest};
@@ -55,6 +56,7 @@ pub struct OffsetQuery {
     spec: OffsetSpec,
     committed: bool,
     with_expired: bool,
+    is_for_deletion: bool,
 }
 
 impl OffsetQuery {
@@ -71,12 +73,21 @@ impl OffsetQuery {
         }
     }
 
+    /// Whether the uncommitted records count that DeleteRecords can reach. Only Ottla has such records.
+    pub const fn for_deletion(self, is_for_deletion: bool) -> Self {
+        Self {
+            is_for_deletion,
+            ..self
+        }
+    }
+
     /// Asks for the offset that `spec` names. With `committed`, records of open transactions do not count.
     pub const fn new(spec: OffsetSpec, committed: bool) -> Self {
         Self {
             spec,
             committed,
             with_expired: false,
+            is_for_deletion: false,
         }
     }
 
@@ -174,11 +185,14 @@ impl Client {
         // Later versions have other places than those of `OffsetSpec`.
         const VERSION: i16 = 6;
         let queries = partitions.iter().map(|partition| {
-            let query = ListOffsetsPartition::default()
+            let mut asked = ListOffsetsPartition::default()
                 .with_partition_index(partition.partition.0)
                 .with_current_leader_epoch(-1)
                 .with_timestamp(query.spec.code());
-            (partition.topic.as_str(), query)
+            if query.is_for_deletion {
+                deletion_fields::mark_for_deletion(&mut asked);
+            }
+            (partition.topic.as_str(), asked)
         });
         let topics = queries.grouped().into_iter().map(|(topic, partitions)| {
             ListOffsetsTopic::default()

@@ -62,6 +62,7 @@ pub use alter_configs::{broker_fault, form_fault};
 pub use alter_user_scram_credentials::failed_credentials;
 pub use error_text::error_text;
 pub use heartbeat_manager::BrokerHeartbeatManager;
+pub use presence::{CLEAR_ELR_FEATURE, controllers_clear_elr};
 #[doc(hidden)]
 pub use presence::{
     FLUSH_FEATURE, MAJORITY_FEATURE, PRESENCE_FEATURE, PRESENCE_INTERVAL, REASSIGNMENT_FEATURE,

@@ -2,7 +2,7 @@
 //! (`Partition.scala`). Pure: everything else that a decision depends on is in [`DecisionInputs`].
 //!
 //! This file keeps the state current. Each rule has a file of its own: `high_watermark`, `majority`, `expand_isr`,
-//! `shrink_isr`, `slow_followers`, `min_insync_replicas` and `fewer_replicas`.
+//! `shrink_isr`, `slow_followers`, `min_insync_replicas`, `fewer_replicas` and `stalled_commits`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,6 +25,7 @@ pub(super) mod majority;
 mod min_insync_replicas;
 mod shrink_isr;
 pub(super) mod slow_followers;
+mod stalled_commits;
 
 /// The leader's view of a replicated partition: its ISR and the progress of each follower.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +43,8 @@ pub struct LeaderState {
     /// Followers that are kept out of the ISR, because they are slow.
     spared: Vec<BrokerId>,
     isr: InSyncReplicas,
+    /// The metadata have eligible leader replicas.
+    has_elr: bool,
     /// The records below this offset are in the leader's log, and on its disk if they have to be.
     locally_durable_end: Offset,
     /// It is decided here, together with the ISR: a replica must not join while the high watermark passes its end.
@@ -91,6 +94,8 @@ pub struct IsrProposal {
     pub partition_epoch: i32,
     /// The new ISR, with the epoch of each broker, or -1 if it is unknown.
     pub isr: Vec<(BrokerId, i64)>,
+    /// The ELR is to become empty.
+    pub clears_elr: bool,
 }
 
 /// What follows from an answer of the controller.
@@ -120,6 +125,7 @@ impl LeaderState {
             unwritable: Vec::new(),
             spared: Vec::new(),
             isr: InSyncReplicas::new(registration.isr.clone(), registration.partition_epoch),
+            has_elr: false,
             locally_durable_end: offsets.locally_durable_end,
             high_watermark: offsets.high_watermark,
             fewer_replicas: None,
@@ -189,6 +195,7 @@ impl LeaderState {
         let followers = self.followers.keys().copied();
         self.unwritable =
             (followers.filter(|broker| registration.is_directory_lost(*broker))).collect();
+        self.has_elr = !registration.eligible_leader_replicas.is_empty();
         self.note_reassignment(registration);
     }
 
@@ -287,6 +294,7 @@ impl LeaderState {
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
             isr: isr.into_iter().map(epoch).collect(),
+            clears_elr: false,
         }
     }
 

@@ -177,7 +177,7 @@ impl Partition {
         usize::try_from(self.rules().min_in_sync_replicas).unwrap_or(usize::MAX)
     }
 
-    fn decision_inputs<'a>(&self, cluster: &'a ClusterImage) -> DecisionInputs<'a> {
+    pub(super) fn decision_inputs<'a>(&self, cluster: &'a ClusterImage) -> DecisionInputs<'a> {
         let context = self.context();
         DecisionInputs {
             cluster,
@@ -440,7 +440,7 @@ impl Partition {
         leader.spare(&self.context().slow_brokers.ids(), self.min_isr());
     }
 
-    fn submit(self: &Arc<Self>, proposal: Option<IsrProposal>) {
+    pub(super) fn submit(self: &Arc<Self>, proposal: Option<IsrProposal>) {
         if let Some(proposal) = proposal {
             let event = ReplicaEvent::AlterPartition(Arc::clone(self), proposal);
             self.context().send(event);

@@ -2,6 +2,7 @@
 //! new offset is checkpointed before any file is deleted and before DeleteRecords returns. Both block on disk I/O, so
 //! they must not be called on async threads. `retention/check.rs` decides what retention deletes.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_protocol::ResponseError;
@@ -18,6 +19,7 @@ use crate::partition::topic_rules::TopicRules;
 mod check;
 pub(super) mod expired_records;
 pub(super) mod grace;
+mod uncommitted;
 
 #[doc(hidden)]
 pub use grace::Asker;
@@ -96,10 +98,11 @@ impl Partition {
     }
 
     /// Apply the retention to the local segments, unless the log begins in the remote tier, whose manager then does that.
-    pub(super) fn expire(&self, now: Timestamp) -> Result<(), ExpireError> {
+    pub(super) fn expire(self: &Arc<Self>, now: Timestamp) -> Result<(), ExpireError> {
         if self.lacks_first_records() {
             return Ok(());
         }
+        self.commit_expired(now)?;
         let reader = self.reader();
         // This comes first, so that it notices segments that leave for the tier after the next line.
         let records = LocalLog::new(reader, self.offsets().high_watermark, now);
@@ -154,6 +157,7 @@ impl Partition {
         if rules.log.compact && !rules.log.delete || rules.mirror.is_some() {
             return Err(DeleteRecordsError::Policy);
         }
+        self.commit_for_deletion(offset);
         let visible = self.visible_via(Source::Disk, now);
         let visible = visible.map_err(|error| DeleteRecordsError::Storage(error.to_string()))?;
         let end = visible.offsets.high_watermark;

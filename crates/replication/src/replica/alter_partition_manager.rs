@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
 use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use ottla_protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, BrokerId as WireId, alter_partition_response,
 };
+use ottla_protocol::{ResponseError, deletion_fields};
 
 use crate::partition::Partition;
 use crate::partition::in_sync_replicas::IsrAnswer;
@@ -122,11 +122,15 @@ fn describe(index: PartitionIndex, proposal: &IsrProposal) -> PartitionData {
             .with_broker_id(WireId(broker.0))
             .with_broker_epoch(*epoch)
     });
-    PartitionData::default()
+    let mut change = PartitionData::default()
         .with_partition_index(index.0)
         .with_leader_epoch(proposal.leader_epoch.0)
         .with_partition_epoch(proposal.partition_epoch)
-        .with_new_isr_with_epochs(isr.collect())
+        .with_new_isr_with_epochs(isr.collect());
+    if proposal.clears_elr {
+        deletion_fields::ask_to_clear_elr(&mut change);
+    }
+    change
 }
 
 fn answer(data: &alter_partition_response::PartitionData) -> IsrAnswer {

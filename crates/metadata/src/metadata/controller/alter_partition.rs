@@ -6,12 +6,12 @@
 
 use std::collections::HashSet;
 
-use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
 use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData};
 use ottla_protocol::messages::{
     self, AlterPartitionRequest, AlterPartitionResponse, alter_partition_response as response,
 };
+use ottla_protocol::{ResponseError, deletion_fields};
 
 use super::partition_change::Target;
 use super::{Controller, Decision};
@@ -90,8 +90,17 @@ impl Controller<'_> {
         let id = (topic.id(), index);
         let is_unchanged = target.isr.len() == partition.isr.len()
             && target.isr.iter().all(|it| partition.isr.contains(it));
-        let rules = self.rules(topic).with_confirmed_disks(is_unchanged);
-        let mut record = self.reassigned_change(id, partition, target, rules);
+        let rules = self.rules(topic);
+        let mut record = if deletion_fields::clears_elr(data) {
+            self.change_without_elr(id, partition, target, rules)
+        } else {
+            self.reassigned_change(
+                id,
+                partition,
+                target,
+                rules.with_confirmed_disks(is_unchanged),
+            )
+        };
         let has_recovered = partition.leader_recovery_state == LeaderRecoveryState::Recovering
             && data.leader_recovery_state == RECOVERED;
         if has_recovered {

@@ -221,6 +221,21 @@ impl Controller<'_> {
         self.change_to(id, partition, target, BrokerEvent::None, rules)
     }
 
+    /// The change after which only the ISR of `target` can be elected, so that the leader can delete uncommitted records.
+    pub(super) fn change_without_elr(
+        &self,
+        id: (TopicId, PartitionIndex),
+        partition: &PartitionRegistration,
+        target: Target,
+        rules: ElectionRules,
+    ) -> Option<PartitionChangeRecord> {
+        let same = Choice {
+            leader: partition.leader,
+            is_unclean: false,
+        };
+        self.record(id, partition, target, same, &|_| true, rules)
+    }
+
     /// The change of one partition by `event`; `None` if nothing changes.
     pub(super) fn change(
         &self,

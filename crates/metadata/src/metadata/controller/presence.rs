@@ -27,6 +27,8 @@ pub const REPLICA_FIELDS_FEATURE: &str = "ottla.replica.fields";
 /// The feature of a voter that derives the ELR for every change of a partition, and of a broker that relies on this to
 /// keep its minimum ISR during a reassignment.
 pub const REASSIGNMENT_FEATURE: &str = "ottla.safe.reassignment";
+/// The feature of a voter that empties the ELR of a partition when its leader asks for that.
+pub const CLEAR_ELR_FEATURE: &str = "ottla.clear.elr";
 /// Marks the registration of a controller that is no longer a voter. It stays registered as in Apache Kafka, but decides
 /// nothing, so the features that it lacks do not count.
 pub(crate) const FORMER_VOTER_FEATURE: &str = "ottla.former.voter";
@@ -67,6 +69,11 @@ pub fn controllers_have_majority_commits(cluster: &ClusterImage) -> bool {
 /// Whether the cluster has voters, and all of them are registered with [`REASSIGNMENT_FEATURE`].
 pub fn controllers_derive_elr(cluster: &ClusterImage) -> bool {
     controllers_have(cluster, REASSIGNMENT_FEATURE)
+}
+
+/// Whether the cluster has voters, and all of them are registered with [`CLEAR_ELR_FEATURE`].
+pub fn controllers_clear_elr(cluster: &ClusterImage) -> bool {
+    controllers_have(cluster, CLEAR_ELR_FEATURE)
 }
 
 fn controllers_have(cluster: &ClusterImage, feature: &str) -> bool {

@@ -8,7 +8,9 @@ use ottla_protocol::schema::{DecodeError, Encoding, Field, decode_all, messages}
 use ottla_quorum::MemberId;
 use uuid::Uuid;
 
-use crate::metadata::controller::{MAJORITY_FEATURE, REASSIGNMENT_FEATURE, supported_features};
+use crate::metadata::controller::{
+    CLEAR_ELR_FEATURE, MAJORITY_FEATURE, REASSIGNMENT_FEATURE, supported_features,
+};
 use crate::metadata::group_acls::GROUPS_FEATURE;
 use crate::metadata::record::control::{KRaftVersionFeature, Voter, VoterEndpoint};
 use crate::metadata::record::{ControllerEndpoint, ControllerFeature, RegisterControllerRecord};
@@ -30,7 +32,8 @@ messages! {
 impl VoterDetails {
     /// Those of this process.
     pub fn own(directory_id: Uuid, listeners: Vec<ControllerEndpoint>) -> Self {
-        let own = [MAJORITY_FEATURE, REASSIGNMENT_FEATURE].map(|name| (name, 0, 1));
+        let own =
+            [MAJORITY_FEATURE, REASSIGNMENT_FEATURE, CLEAR_ELR_FEATURE].map(|name| (name, 0, 1));
         let features = supported_features().chain(own);
         let features = features.map(|(name, min, max)| ControllerFeature {
             name: name.to_owned(),

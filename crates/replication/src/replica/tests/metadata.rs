@@ -24,8 +24,8 @@ use uuid::Uuid;
 
 use crate::config::BrokerConfig;
 use crate::metadata::controller::{
-    BrokerHeartbeatManager, Controller, Decision, FLUSH_FEATURE, MAJORITY_FEATURE,
-    PRESENCE_FEATURE, REPLICA_FIELDS_FEATURE,
+    BrokerHeartbeatManager, CLEAR_ELR_FEATURE, Controller, Decision, FLUSH_FEATURE,
+    MAJORITY_FEATURE, PRESENCE_FEATURE, REPLICA_FIELDS_FEATURE,
 };
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{MetadataImage, PartitionRegistration};
@@ -68,13 +68,13 @@ impl Metadata {
 
     pub(super) fn with_majority_commits(brokers: &[BrokerId], min_isr: u64) -> Self {
         let mut metadata = Self::start(brokers, min_isr, true);
-        let feature = ControllerFeature {
-            name: MAJORITY_FEATURE.to_owned(),
+        let features = [MAJORITY_FEATURE, CLEAR_ELR_FEATURE].map(|name| ControllerFeature {
+            name: name.to_owned(),
             ..Default::default()
-        };
+        });
         let controller = RegisterControllerRecord {
             controller_id: 100,
-            features: vec![feature],
+            features: features.into(),
             ..Default::default()
         };
         metadata.append(vec![controller.into()]);

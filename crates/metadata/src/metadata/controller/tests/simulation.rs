@@ -4,7 +4,7 @@
 //! sequence is shrunk and printed in the syntax of the suite `sequences`. No step destroys the last copy of a record.
 //! A sequence ends with an unclean election that its topic allows.
 //!
-//! The models leave out retention, compaction, transactions and most of Apache Kafka's brokers. Their metadata can be
+//! The models leave out the log start offset, compaction, transactions and most of Apache Kafka's brokers. Their metadata can be
 //! late, and like Kafka's leaders they apply a new ISR as soon as the controller has answered, which Ottla's do not.
 
 mod checks;
@@ -85,6 +85,8 @@ struct Leader {
     uncounted: Vec<BrokerId>,
     /// The end up to which the remaining disks must have the records before the replication factor is lowered.
     awaited_on_disks: usize,
+    /// The end of the records that are to be deleted. The model commits and keeps them.
+    deleted_below: usize,
     /// By broker id.
     followers: [Option<Progress>; 6],
 }
@@ -224,6 +226,9 @@ impl Simulation {
             Step::Failover => self.fail_over(),
             Step::Impair(broker, impairment) => self.impair(broker, impairment),
             Step::Recover(broker) => self.recover(broker),
+            Step::DeleteAll => BROKERS
+                .into_iter()
+                .for_each(|broker| self.delete_all(broker)),
             Step::Write => BROKERS.into_iter().for_each(|broker| self.write(broker)),
             Step::Work(broker) => drop(self.work(broker)?),
             Step::Read(broker) => drop(self.read_metadata(broker)),

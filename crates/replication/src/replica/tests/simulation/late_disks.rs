@@ -14,6 +14,7 @@ use crate::replica::tests::metadata::{Metadata, SESSION};
 use crate::replica::tests::node::Setup;
 
 mod acks_one;
+mod full_followers;
 mod read_ahead;
 
 const ONE: BrokerId = BROKERS[0];

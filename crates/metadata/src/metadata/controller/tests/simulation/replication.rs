@@ -4,6 +4,7 @@
 use ottla_protocol::declared::ottla_presence::{
     INCOMPLETE, OttlaEpochStart, OttlaReplicaLog, RESTARTED, UNSYNCED,
 };
+use ottla_protocol::deletion_fields;
 use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::messages::{
     AlterPartitionRequest, AssignReplicasToDirsRequest, alter_partition_request,
@@ -161,6 +162,14 @@ impl Simulation {
         }
     }
 
+    /// An operator deletes all records, if this broker takes itself for the leader.
+    pub(super) fn delete_all(&mut self, broker: i32) {
+        let end = self.disk(broker).log.len();
+        if let Some(leader) = self.memory(broker).and_then(|it| it.leader.as_mut()) {
+            leader.deleted_below = end;
+        }
+    }
+
     /// The follower truncates its log to the leader's and appends what it lacks. Its next fetch reports that.
     fn fetch(&mut self, broker: i32, view: usize) -> bool {
         let view = &self.views[view];
@@ -207,7 +216,16 @@ impl Simulation {
         });
         let replicas = view.partition.replicas.len();
         let min_isr = view.min_isr.min(replicas - leader.uncounted.len());
-        if disk.high_watermark == disk.log.len() || leader.isr.len() < min_isr {
+        let has_no_elr = leader.partition_epoch == view.partition.partition_epoch
+            && view.partition.eligible_leader_replicas.is_empty();
+        let limit = if leader.isr.len() >= min_isr {
+            disk.log.len()
+        } else if has_no_elr {
+            leader.deleted_below
+        } else {
+            0
+        };
+        if disk.high_watermark >= limit {
             return Ok(false);
         }
         let progress = |it: &BrokerId| leader.followers[it.0 as usize].unwrap_or_default();
@@ -224,6 +242,7 @@ impl Simulation {
             synced.sort_unstable();
             end = end.max(appended.min(synced[replicas - view.needed_disks()]));
         }
+        end = end.min(limit);
         if end <= disk.high_watermark {
             return Ok(false);
         }
@@ -288,7 +307,11 @@ impl Simulation {
         if leader.proposed.is_some() {
             return false;
         }
-        let Some(isr) = self.wanted_isr(broker, view, leader) else {
+        let clears_elr = leader.deleted_below > self.disks[broker as usize].high_watermark
+            && leader.partition_epoch == view.partition.partition_epoch
+            && !view.partition.eligible_leader_replicas.is_empty();
+        let same = clears_elr.then(|| leader.isr.clone());
+        let Some(isr) = same.or_else(|| self.wanted_isr(broker, view, leader)) else {
             return false;
         };
         let members = isr.iter().map(|it| {
@@ -297,10 +320,13 @@ impl Simulation {
                 .with_broker_id(messages::BrokerId(it.0))
                 .with_broker_epoch(epoch)
         });
-        let partition = alter_partition_request::PartitionData::default()
+        let mut partition = alter_partition_request::PartitionData::default()
             .with_leader_epoch(leader.epoch)
             .with_partition_epoch(leader.partition_epoch)
             .with_new_isr_with_epochs(members.collect());
+        if clears_elr {
+            deletion_fields::ask_to_clear_elr(&mut partition);
+        }
         let topic = alter_partition_request::TopicData::default()
             .with_topic_id(TOPIC.0)
             .with_partitions(vec![partition]);

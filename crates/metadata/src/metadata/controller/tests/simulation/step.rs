@@ -45,6 +45,8 @@ pub(super) enum Step {
     /// All impairments of the broker end.
     Recover(i32),
     Write,
+    /// DeleteRecords names the log end offset.
+    DeleteAll,
     /// One broker does what it can, once.
     Work(i32),
     /// A broker reads the records of one decision, even if its metadata are delayed.
@@ -105,7 +107,7 @@ fn draw(random: &mut Random, down: &[i32]) -> Step {
     } else {
         random.one_of(down)
     };
-    match random.below(216) {
+    match random.below(222) {
         0..38 => {
             let mut target = BROKERS[..random.one_of(&[3, 3, 4, 5])].to_vec();
             random.shuffle(&mut target);
@@ -142,6 +144,7 @@ fn draw(random: &mut Random, down: &[i32]) -> Step {
         202..205 => Step::Read(broker),
         205..208 => Step::Unclean(random.chance(40)),
         208..212 => Step::FlushMessages(random.chance(50)),
+        212..218 => Step::DeleteAll,
         _ => Step::Tick,
     }
 }
