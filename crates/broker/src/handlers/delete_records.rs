@@ -123,9 +123,7 @@ impl Deleted {
             let lowest = self.partition.low_watermark();
             // A deposed leader forgets its followers, and `lowest` is then only its own offset. The role changes before
             // that, so it has to be read afterwards.
-            if !self.partition.is_leader_since(self.epoch) {
-                return Err(ResponseError::NotLeaderOrFollower);
-            }
+            self.partition.check_leader_since(self.epoch)?;
             if lowest >= self.start {
                 return Ok(lowest);
             }

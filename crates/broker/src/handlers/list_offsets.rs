@@ -229,7 +229,13 @@ async fn look_up(
         Some(topic) => topic.partition_in(epoch, index),
         None => Err(ResponseError::UnknownTopicOrPartition),
     };
-    find(broker, partition?, view, query).await
+    let partition = partition?;
+    let epoch = partition.leader_epoch();
+    let lookup = find(broker, partition, view, query, epoch).await;
+    if !view.is_debugging {
+        partition.check_leader_since(epoch)?;
+    }
+    lookup
 }
 
 /// Split the queries into those for partitions listed once, and one for each partition listed several times.
@@ -253,6 +259,7 @@ async fn find(
     partition: &Arc<Partition>,
     view: View<'_>,
     query: &ListOffsetsPartition,
+    leader_epoch: LeaderEpoch,
 ) -> Result<Lookup, ResponseError> {
     let visible = partition.visible(broker.clock().as_ref()).await;
     let failed = |error| partition.report_read_failure(partition.offsets().high_watermark, &error);
@@ -303,6 +310,7 @@ async fn find(
                 end,
                 timestamp,
                 is_behind,
+                leader_epoch: (!view.is_debugging).then_some(leader_epoch),
             };
             match search.in_tiers().await {
                 Some(found) => found,

@@ -81,9 +81,7 @@ impl Partition {
             Ok(())
         };
         // After the replicas, as in `is_committed`.
-        if !self.is_leader_since(records.leader_epoch) {
-            return Err(ResponseError::NotLeaderOrFollower);
-        }
+        self.check_leader_since(records.leader_epoch)?;
         replicated?;
         match is_flushed {
             true => Ok(()),

@@ -26,6 +26,18 @@ impl Partition {
         self.check_role(client, |role| role != Role::None)
     }
 
+    /// Check that this broker has led the partition since `epoch`. A request that has waited does that before it answers.
+    ///
+    /// # Errors
+    /// NOT_LEADER_OR_FOLLOWER if another broker may have led it since.
+    pub fn check_leader_since(&self, epoch: LeaderEpoch) -> Result<(), ResponseError> {
+        if self.is_leader_since(epoch) {
+            Ok(())
+        } else {
+            Err(ResponseError::NotLeaderOrFollower)
+        }
+    }
+
     fn check_role(
         &self,
         client: LeaderEpoch,

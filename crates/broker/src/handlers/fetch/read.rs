@@ -386,10 +386,14 @@ impl Fetch<'_> {
         }
         // As in Kafka, any negative epoch means "none" (`FetchRequest.optionalEpoch`).
         let epoch = LeaderEpoch(wanted.current_leader_epoch.max(-1));
-        let partition = match self.may_read_from_followers() {
-            true => found.replica_in(epoch, index)?,
-            false => found.partition_in(epoch, index)?,
+        let find = || {
+            if self.may_read_from_followers() {
+                found.replica_in(epoch, index)
+            } else {
+                found.partition_in(epoch, index)
+            }
         };
+        let partition = find()?;
         let limit = room.min(u32::try_from(wanted.partition_max_bytes).unwrap_or(0));
         if let Fetcher::Follower(follower) = self.fetcher {
             let query = follower.query(wanted, limit, is_response_empty);
@@ -433,9 +437,12 @@ impl Fetch<'_> {
         let mut records = match partition.fetch(params).await {
             Ok(records) => records,
             Err(_) if partition.is_remote(params.from) => {
-                return Box::pin(self.read_remote(partition, params, status())).await;
+                let read = Box::pin(self.read_remote(partition, params, status())).await;
+                return read.map_err(|error| find().err().unwrap_or(error));
             }
-            Err(error) => return Err(failed(error)),
+            // Committed records are the same in any epoch. But a consumer must not reset its position because this broker
+            // has lost the leadership while it waited for the disk, and has truncated its log.
+            Err(error) => return Err(find().err().unwrap_or_else(|| failed(error))),
         };
         let mut status = status();
         status.aborted = records.aborted.take();

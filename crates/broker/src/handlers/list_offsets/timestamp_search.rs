@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{Offset, Timestamp};
+use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_storage::read::TimestampMatch;
 
 use super::{Found, MAX_TIMESTAMP};
@@ -28,6 +28,8 @@ pub(super) struct TimestampSearch {
     pub(super) timestamp: i64,
     /// This leader may not count all committed records as such yet.
     pub(super) is_behind: bool,
+    /// The epoch since which this broker must lead, unless a follower may answer.
+    pub(super) leader_epoch: Option<LeaderEpoch>,
 }
 
 impl TimestampSearch {
@@ -62,6 +64,9 @@ impl TimestampSearch {
     }
 
     fn answer(&self, found: Option<TimestampMatch>) -> Result<Found, ResponseError> {
+        if let Some(epoch) = self.leader_epoch {
+            self.partition.check_leader_since(epoch)?;
+        }
         match found {
             // The record may be one that this leader does not count as committed yet.
             None if self.is_behind => Err(ResponseError::OffsetNotAvailable),

@@ -100,6 +100,7 @@ async fn find(
     } else {
         topic.partition(query.partition)?
     };
+    let epoch = partition.leader_epoch();
     let starts = match at.0 {
         LATEST | EARLIEST => partition.reader().segment_starts(None),
         _ => segment_starts_at(partition, at).await,
@@ -125,6 +126,7 @@ async fn find(
         return Ok(offsets);
     }
     let visible = partition.visible(broker.clock().as_ref()).await;
+    partition.check_leader_since(epoch)?;
     let visible = visible.map_err(|error| error_code::of_read(&error))?;
     Ok(up_to(visible.offsets.high_watermark, offsets))
 }
