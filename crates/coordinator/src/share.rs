@@ -13,6 +13,7 @@ pub mod delayed_share_fetch;
 pub mod group_settings;
 pub mod in_flight;
 mod in_flight_batches;
+mod lost_records;
 mod metrics;
 pub mod share_partition;
 pub mod share_partition_handle;

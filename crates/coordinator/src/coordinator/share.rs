@@ -11,7 +11,6 @@ pub mod partitions;
 pub mod records;
 pub mod state_batches;
 
-mod lost_records;
 mod other_brokers;
 mod redundant_records;
 mod requests;
@@ -23,7 +22,6 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::{ProducerId, TopicId};
 
-use self::lost_records::Unchecked;
 use self::message::{AfterAppend, SharePartitionKey, ShareRequest, ShareResponse};
 use self::partitions::Partitions;
 use self::records::{ShareRecord, ShareSnapshotValue, ShareStateKey, ShareUpdateValue};
@@ -55,7 +53,6 @@ pub struct ShareShard {
     partitions: Arc<dyn Partitions>,
     states: HashMap<SharePartitionKey, State>,
     redundant: Redundant,
-    unchecked: Unchecked,
     now: Now,
     /// When the ages of the snapshots are checked next.
     next_check: Option<Deadline>,
@@ -83,7 +80,6 @@ impl ShareShard {
             partitions,
             states: HashMap::new(),
             redundant: Redundant::default(),
-            unchecked: Unchecked::default(),
             now: Now::default(),
             next_check: None,
             effects: VecDeque::new(),
@@ -320,14 +316,6 @@ impl Shard for ShareShard {
 
     fn handle_timeout(&mut self, now: Now) {
         self.now = now;
-        if self
-            .unchecked
-            .next_check
-            .is_some_and(|at| at <= now.monotonic)
-        {
-            self.check_logs();
-            return;
-        }
         let interval_ms = self.config.cold_snapshot_interval_ms;
         self.next_check = Some(now.monotonic.after_ms(interval_ms));
         self.snapshot_cold_partitions();
@@ -359,7 +347,6 @@ impl Shard for ShareShard {
         self.now = now;
         let interval_ms = self.config.cold_snapshot_interval_ms;
         self.next_check = Some(now.monotonic.after_ms(interval_ms));
-        self.begin_log_checks();
     }
 
     fn replay(&mut self, origin: RecordOrigin, record: ShareRecord) {
@@ -383,8 +370,7 @@ impl Shard for ShareShard {
     }
 
     fn poll_timeout(&self) -> Option<Deadline> {
-        let timeouts = [self.next_check, self.unchecked.next_check];
-        timeouts.into_iter().flatten().min()
+        self.next_check
     }
 
     fn poll_effect(&mut self) -> Option<EffectOf<Self>> {

@@ -297,6 +297,11 @@ impl SharePartitionManager {
             whole_first_batch,
         };
         let batches = partition.fetch_batches(params, Offset(range.to)).await;
+        // Progress is stored under the epoch of `shared`, and counts only for records up to that epoch (`lost_records.rs`).
+        partition.check_leader_since(shared.leader_epoch)?;
+        if partition.leader_epoch() != shared.leader_epoch {
+            return Ok(None);
+        }
         let batches = batches.map_err(|error| partition.report_read_failure(params.from, &error));
         let retry = batches.as_ref().ok().and_then(FetchedBatches::retry_after);
         let retry_at = retry.map(|retry| now + retry);

@@ -21,6 +21,7 @@ use super::dead_letter_topic;
 use super::dead_letters::Cause;
 use super::group_settings::ShareGroupSettings;
 use super::in_flight::Settled;
+use super::lost_records::read_without_lost_records;
 use super::share_partition::{
     AcknowledgeError, Acknowledgement, SharePartition, StateBatch, StoredState,
 };
@@ -33,7 +34,7 @@ use crate::config::offset_reset::OffsetReset;
 use crate::config::state_budget::StateKind;
 use crate::config::{BrokerConfig, dynamic_group};
 use crate::coordinator::share::coordinator::ShareCoordinator;
-use crate::coordinator::share::message::{self, SharePartitionKey, StateError, StateUpdate};
+use crate::coordinator::share::message::{SharePartitionKey, StateError, StateUpdate};
 use crate::lock::lock;
 use crate::metadata::service::MetadataService;
 use crate::partition::Partition;
@@ -185,10 +186,11 @@ impl SharePartitionManager {
         settings: &ShareGroupSettings,
     ) -> Result<Arc<SharePartitionHandle>, ResponseError> {
         let epoch = partition.leader_epoch();
+        partition.check_leader_since(epoch)?;
         loop {
             let slot = Arc::clone(lock(&self.partitions).entry(key.clone()).or_default());
             let load = async || match self.holds(key, &slot) {
-                true => self.load(key, partition, settings).await,
+                true => self.load(key, partition, epoch, settings).await,
                 // Another request has just failed to load it.
                 false => Err(ResponseError::NotLeaderOrFollower),
             };
@@ -224,11 +226,11 @@ impl SharePartitionManager {
         self: &Arc<Self>,
         key: &SharePartitionKey,
         partition: &Arc<Partition>,
+        leader_epoch: LeaderEpoch,
         settings: &ShareGroupSettings,
     ) -> Result<Arc<SharePartitionHandle>, ResponseError> {
         let coordinator = &self.dependencies.coordinator;
-        let leader_epoch = partition.leader_epoch();
-        let stored = coordinator.read(key.clone(), leader_epoch.0).await;
+        let stored = read_without_lost_records(coordinator, key, partition, leader_epoch).await;
         let stored = stored.map_err(|error| unavailable(key, error))?;
         let is_new = stored.start_offset < 0;
         let start_offset = match is_new {
@@ -255,11 +257,6 @@ impl SharePartitionManager {
             batches: batches.collect(),
         };
         let log_end = partition.reader().log_end_offset().0;
-        let is_beyond = |batch: &StateBatch| batch.last_offset >= log_end;
-        if stored.start_offset > log_end || state.batches.iter().any(is_beyond) {
-            self.cut_stored_state(key, &stored, leader_epoch, log_end)
-                .await?;
-        }
         let mut state = SharePartition::new(&state, log_end);
         if is_new {
             state.write_start();
@@ -274,44 +271,6 @@ impl SharePartitionManager {
         let shared = Arc::new(shared);
         self.write_dead_letters(&shared);
         Ok(shared)
-    }
-
-    /// Make the stored state end with the log. It is ahead after a reset beyond the end, or when records were lost, and the
-    /// coordinator would ignore the states of the next records, because it never goes back.
-    async fn cut_stored_state(
-        &self,
-        key: &SharePartitionKey,
-        stored: &message::StoredState,
-        leader_epoch: LeaderEpoch,
-        log_end: i64,
-    ) -> Result<(), ResponseError> {
-        ottla_runtime::info!(partition = %key, start_offset = stored.start_offset, log_end,
-            "a share group is ahead of its partition, and continues with the next record");
-        let coordinator = &self.dependencies.coordinator;
-        let start_offset = stored.start_offset.min(log_end);
-        let begun = coordinator.initialize(key.clone(), stored.state_epoch, start_offset);
-        begun.await.map_err(|error| unavailable(key, error))?;
-        // This fences older leaders again. If the broker stops here, records that were done with come once more.
-        let read = coordinator.read(key.clone(), leader_epoch.0).await;
-        read.map_err(|error| unavailable(key, error))?;
-        let mut batches = stored.batches.clone();
-        batches.retain(|batch| batch.first_offset < log_end);
-        if batches.is_empty() {
-            return Ok(());
-        }
-        for batch in &mut batches {
-            batch.last_offset = batch.last_offset.min(log_end - 1);
-        }
-        let update = StateUpdate {
-            state_epoch: stored.state_epoch,
-            leader_epoch: leader_epoch.0,
-            start_offset,
-            // The next change counts them.
-            delivery_complete_count: 0,
-            batches,
-        };
-        let written = coordinator.write(key.clone(), update).await;
-        written.map_err(|error| unavailable(key, error))
     }
 
     async fn first_offset(

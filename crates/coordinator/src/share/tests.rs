@@ -171,7 +171,12 @@ impl Group {
         max_records: i64,
         max_wait: Duration,
     ) -> Vec<Fetched> {
-        let request = ShareFetch {
+        let request = self.request(member, max_records, max_wait);
+        self.manager.fetch(&request, targets).await.0
+    }
+
+    fn request(&self, member: &str, max_records: i64, max_wait: Duration) -> ShareFetch {
+        ShareFetch {
             acquire: Acquire {
                 member: member.into(),
                 mode: AcquireMode::BatchOptimized,
@@ -182,8 +187,7 @@ impl Group {
             min_bytes: 1,
             max_bytes: 1 << 20,
             max_wait,
-        };
-        self.manager.fetch(&request, targets).await.0
+        }
     }
 
     /// Fetch records: first offset, last offset, deliveries.
@@ -459,6 +463,75 @@ async fn records_in_place_of_lost_ones_are_delivered() {
     assert_eq!(group.partition.reader().log_end_offset().0, 4);
     group.append(20);
     assert_eq!(group.acquire("a", 20).await, [(4, 23, 1)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_records_are_told_from_later_ones_after_further_restarts() {
+    let group = Group::new(&[]).await;
+    assert_eq!(group.acquire("a", 10).await, []);
+    group.append(4);
+    group.partition.log().flush().unwrap();
+    group.append(6);
+    group.open_session("a");
+    assert_eq!(group.acquire("a", 10).await, [(0, 9, 1)]);
+    group.acknowledge("a", 0, 9, AcknowledgeType::Accept).await;
+    let group = group.power_failure();
+    group.append(20);
+    group.partition.log().flush().unwrap();
+    let group = group.power_failure();
+    group.open_session("a");
+    assert_eq!(group.acquire("a", 20).await, [(4, 23, 1)]);
+    group.acknowledge("a", 4, 23, AcknowledgeType::Accept).await;
+    let group = group.power_failure();
+    assert_eq!(group.acquire("a", 20).await, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reset_in_the_current_epoch_is_not_taken_back() {
+    let group = Group::new(&[]).await.power_failure();
+    group.append(5);
+    group.append(5);
+    let reset = group.coordinator.initialize(group.key.clone(), 1, 5);
+    reset.await.unwrap();
+    assert_eq!(group.acquire("a", 20).await, [(5, 9, 1)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fetch_that_waits_over_a_new_epoch_repeats_no_accepted_record() {
+    let mut group = Group::new(&[]).await;
+    group.open_session("a");
+    assert_eq!(group.acquire("a", 10).await, []);
+    let other = group.node.partitions.topic("dlq.t").unwrap();
+    let slow = FetchTarget {
+        key: SharePartitionKey {
+            topic_id: other.id,
+            ..group.key.clone()
+        },
+        partition: Arc::clone(other.partition(0.into()).unwrap()),
+    };
+    let created = group.coordinator.initialize(slow.key.clone(), 0, -1);
+    created.await.unwrap();
+    let target = FetchTarget {
+        key: group.key.clone(),
+        partition: Arc::clone(&group.partition),
+    };
+    let targets = [target, slow];
+    let request = group.request("a", 10, Duration::from_secs(30));
+    let manager = Arc::clone(&group.manager);
+    let mut fetching = std::pin::pin!(manager.fetch(&request, &targets));
+    // It has the state of the first partition, and waits for that of the second.
+    assert!(
+        futures_util::future::poll_immediate(&mut fetching)
+            .await
+            .is_none()
+    );
+    let new_epoch = group.node.change("t", 0, 1, &[1]);
+    group.node.publish(&[new_epoch]);
+    group.append(3);
+    assert_eq!(fetching.await.0.len(), 1);
+    group.acknowledge("a", 0, 2, AcknowledgeType::Accept).await;
+    group.restart();
+    assert_eq!(group.acquire("a", 10).await, []);
 }
 
 /// The group with these configs, and topic `dlq.t` enabled for dead letters.

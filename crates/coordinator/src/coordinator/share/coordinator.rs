@@ -20,7 +20,7 @@ use super::message::{
     StoredState,
 };
 use super::other_brokers::OtherBrokers;
-use super::partitions::{ClusterPartitions, Partitions};
+use super::partitions::Partitions;
 use super::{ShareConfig, ShareShard};
 use crate::client::Brokers;
 use crate::clock::Clock;
@@ -31,6 +31,7 @@ use crate::coordinator::internal_topic::{self, config};
 use crate::coordinator::runtime::{CoordinatorRuntime, CurrentRuntime, ShardContext};
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::MetadataImage;
+use crate::metadata::incarnation;
 use crate::metadata::metadata_publisher::MetadataPublisher;
 use crate::metadata::service::MetadataService;
 use crate::metadata::topic_name::SHARE_STATE_TOPIC;
@@ -122,6 +123,17 @@ impl ShareCoordinator {
     /// moment. `key` is a [`SharePartitionKey`] as text.
     pub fn coordinator_of(&self, image: &MetadataImage, key: &str) -> Option<BrokerId> {
         self.shards.coordinator_of(image, key)
+    }
+
+    /// Whether the coordinator of this state is known to be Ottla, and not Apache Kafka.
+    pub(crate) fn is_ottla(&self, key: &SharePartitionKey) -> bool {
+        let metadata = &self.dependencies.metadata;
+        let image = metadata.image();
+        self.coordinator_of(&image, &key.to_string())
+            .is_some_and(|id| {
+                id == metadata.node_id()
+                    || image.cluster.broker(id).is_some_and(incarnation::is_ottla)
+            })
     }
 
     /// Why some shards are unavailable, for log messages; `None` if all are available.
@@ -290,7 +302,6 @@ impl ShareCoordinator {
         let Dependencies {
             max_content,
             metadata,
-            partitions,
             clock,
             shutdown,
             ..
@@ -309,11 +320,7 @@ impl ShareCoordinator {
             updates_per_snapshot: u32::try_from(updates).unwrap_or(0),
             cold_snapshot_interval_ms: COLD_SNAPSHOT_INTERVAL_MS,
         };
-        let known: Arc<dyn Partitions> = Arc::new(ClusterPartitions {
-            node: metadata.node_id(),
-            metadata: Arc::clone(&metadata.cache),
-            partitions: Arc::clone(partitions),
-        });
+        let known: Arc<dyn Partitions> = Arc::clone(&metadata.cache) as _;
         let new_shard = move || ShareShard::new(config, Arc::clone(&known));
         let (shutdown, runtime) = (shutdown.clone(), self.runtime.clone());
         let partitions = topic.partition_count();

@@ -61,33 +61,22 @@ impl ShareShard {
             return Err(ResponseError::FencedLeaderEpoch.into());
         }
         self.check_topic(key)?;
-        let corrected = self.without_lost_records(key, state);
-        let current = corrected.as_ref().unwrap_or(&state.current);
+        let current = &state.current;
         let stored = StoredState {
             state_epoch: current.state_epoch,
             start_offset: current.start_offset,
             batches: current.state_batches.clone(),
         };
-        let record = match corrected {
-            Some(corrected) => {
-                let snapshot = ShareSnapshotValue {
-                    leader_epoch,
-                    ..self.snapshot(state, corrected)
-                };
-                Some(ShareRecord::Snapshot(record_key(key), Some(snapshot)))
-            }
-            None if state.leader_epoch == leader_epoch => None,
-            None => {
-                let update = StateUpdate {
-                    state_epoch: stored.state_epoch,
-                    leader_epoch,
-                    start_offset: stored.start_offset,
-                    delivery_complete_count: state.current.delivery_complete_count,
-                    batches: Vec::new(),
-                };
-                Some(self.record(key, state, &update, leader_epoch))
-            }
-        };
+        let record = (current.leader_epoch != leader_epoch).then(|| {
+            let update = StateUpdate {
+                state_epoch: stored.state_epoch,
+                leader_epoch,
+                start_offset: stored.start_offset,
+                delivery_complete_count: current.delivery_complete_count,
+                batches: Vec::new(),
+            };
+            self.record(key, state, &update, leader_epoch)
+        });
         Ok((stored, record))
     }
 
@@ -184,11 +173,7 @@ impl ShareShard {
     }
 
     /// The next snapshot of a partition, with this content.
-    pub(super) fn snapshot(
-        &self,
-        state: &State,
-        content: ShareSnapshotValue,
-    ) -> ShareSnapshotValue {
+    fn snapshot(&self, state: &State, content: ShareSnapshotValue) -> ShareSnapshotValue {
         let now = self.now.wall.0;
         ShareSnapshotValue {
             snapshot_epoch: state.current.snapshot_epoch + 1,

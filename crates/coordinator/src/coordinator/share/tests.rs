@@ -9,7 +9,6 @@ use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp, TopicId};
 use uuid::Uuid;
 
 use super::message::*;
-use super::partitions::SharedLog;
 use super::records::{ShareRecord, StateBatch};
 use super::*;
 use crate::coordinator::record::{CoordinatorRecord, EncodedRecord};
@@ -24,29 +23,14 @@ const CONFIG: ShareConfig = ShareConfig {
     cold_snapshot_interval_ms: 1000,
 };
 
-/// A topic with two partitions, and their current leader epoch with its first offset; `None` while the logs are opened.
+/// A topic with two partitions, and their current leader epoch.
 #[derive(Default)]
-struct TestPartitions(Mutex<Option<(i32, i64)>>);
-
-impl TestPartitions {
-    fn begin(&self, epoch: i32, epoch_start: i64) {
-        *self.0.lock().unwrap() = Some((epoch, epoch_start));
-    }
-}
+struct TestPartitions(Mutex<i32>);
 
 impl Partitions for TestPartitions {
     fn leader_epoch(&self, key: &SharePartitionKey) -> Option<LeaderEpoch> {
-        let epoch = self.0.lock().unwrap().map_or(0, |(epoch, _)| epoch);
         let exists = key.topic_id == TOPIC && (0..2).contains(&key.partition);
-        exists.then_some(LeaderEpoch(epoch))
-    }
-
-    fn log(&self, _: &SharePartitionKey) -> SharedLog {
-        let current = *self.0.lock().unwrap();
-        current.map_or(SharedLog::Opening, |(epoch, start)| SharedLog::Here {
-            epoch: LeaderEpoch(epoch),
-            epoch_start: Offset(start),
-        })
+        exists.then_some(LeaderEpoch(*self.0.lock().unwrap()))
     }
 }
 
@@ -65,7 +49,6 @@ fn shard(partitions: &Arc<TestPartitions>) -> ShareShard {
 impl Harness {
     fn new() -> Self {
         let partitions = Arc::new(TestPartitions::default());
-        partitions.begin(0, 0);
         let mut harness = Self {
             shard: shard(&partitions),
             partitions,
@@ -353,52 +336,14 @@ fn records_before_the_oldest_snapshot_become_redundant() {
     assert_eq!(harness.log.len(), records, "nothing has changed since");
 }
 
-/// Start offset and number of completed deliveries.
-fn progress(harness: &mut Harness, partition: i32) -> (i64, i32) {
-    let ShareResponse::Summary(Ok(summary)) = harness.ask(ShareRequest::Summarize(key(partition)))
-    else {
-        panic!("no summary");
-    };
-    (summary.start_offset, summary.delivery_complete_count)
-}
-
 #[test]
-fn progress_in_lost_records_is_taken_back() {
+fn offsets_are_set_with_the_current_leader_epoch() {
     let mut harness = Harness::new();
-    for partition in 0..2 {
-        assert_eq!(harness.ask(initialize(partition, 1, 10)), DONE);
-        let accepted = update((1, 0), 20, &[(22, 25, 2)]);
-        assert_eq!(harness.ask(write(partition, accepted)), DONE);
-    }
-    // A power failure leaves the records below 15. The logs take a while to open.
-    *harness.partitions.0.lock().unwrap() = None;
-    harness.restart();
-    harness.sleep(5_000);
-    assert_eq!(progress(&mut harness, 0).0, 20);
-    harness.partitions.begin(1, 15);
-    // The first member may be faster than the coordinator, and accepts records with the same offsets.
-    let ShareResponse::State(Ok(state)) = harness.ask(ShareRequest::Read(key(0), 1)) else {
-        panic!("no state");
-    };
-    assert_eq!((state.start_offset, state.batches), (15, vec![]));
-    let accepted = harness.ask(write(0, update((1, 1), 18, &[])));
-    assert_eq!(accepted, DONE);
-    harness.sleep(1_000);
-    assert_eq!(progress(&mut harness, 0).0, 18);
-    assert_eq!(progress(&mut harness, 1).0, 15);
-    // A second start does not change what the first one has corrected.
-    harness.partitions.begin(2, 100);
-    harness.restart();
-    harness.sleep(1_000);
-    assert_eq!(progress(&mut harness, 1).0, 15);
-}
-
-#[test]
-fn offsets_that_were_set_in_the_current_epoch_are_not_taken_back() {
-    let mut harness = Harness::new();
-    harness.partitions.begin(3, 50);
+    *harness.partitions.0.lock().unwrap() = 3;
     assert_eq!(harness.ask(initialize(0, 1, 70)), DONE);
     harness.restart();
-    harness.sleep(2_000);
-    assert_eq!(progress(&mut harness, 0), (70, 0));
+    let ShareResponse::Summary(Ok(summary)) = harness.ask(ShareRequest::Summarize(key(0))) else {
+        panic!("no summary");
+    };
+    assert_eq!((summary.start_offset, summary.leader_epoch), (70, 3));
 }
