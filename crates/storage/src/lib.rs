@@ -88,7 +88,7 @@ pub use log::log_dir_failure::LogDirFailure;
 pub use log::producer_state::{BatchMetadata, ProducerEntry, ProducerState};
 pub use log::read::{
     AbortedTransaction, AppendedUntil, DetachedSegment, FileRange, LogReader, LogSlice, SliceBatch,
-    TimestampMatch,
+    TimestampMatch, VisitBatch,
 };
 pub use log::recovery::{Opening, Recovered};
 pub use log::retention::{Expiry, Retention};

@@ -16,6 +16,7 @@ pub(crate) mod segment_set;
 mod sparse_index;
 pub(crate) mod time_index;
 pub(crate) mod transaction_index;
+mod transactional_batches;
 
 use std::io;
 use std::path::Path;
@@ -36,6 +37,7 @@ use crate::segment::marker_index::MarkerIndex;
 use crate::segment::offset_index::OffsetIndex;
 use crate::segment::time_index::{TimeIndex, TimestampOffset};
 use crate::segment::transaction_index::TransactionIndex;
+use crate::segment::transactional_batches::TransactionalBatches;
 
 /// Suffix of the file with the batches.
 pub(crate) const LOG_SUFFIX: &str = ".log";
@@ -116,6 +118,7 @@ pub(crate) struct Segment {
     /// The leader epoch of the last of them.
     epoch_of_tail: OnceLock<Option<LeaderEpoch>>,
     index_trust: IndexTrust,
+    transactional: TransactionalBatches,
     /// Number of bytes that this process had appended to the log before position 0 of this segment. May be negative if
     /// the segment existed at startup.
     pub(crate) appended_before: i64,
@@ -150,6 +153,7 @@ impl Segment {
             max_of_tail: OnceLock::new(),
             epoch_of_tail: OnceLock::new(),
             index_trust: IndexTrust::default(),
+            transactional: TransactionalBatches::default(),
             appended_before: appended as i64 - i64::from(size),
             appended_from: size,
             may_end_early: false,
@@ -168,6 +172,7 @@ impl Segment {
             markers: self.markers.clone(),
             max_of_tail: self.max_of_tail.clone(),
             index_trust: self.index_trust.clone(),
+            transactional: self.transactional.clone(),
             ..copy
         }
     }

@@ -21,6 +21,7 @@ mod counters;
 pub mod host;
 pub mod manager;
 pub mod manifest;
+mod marker_search;
 mod metadata_log;
 pub mod object_key;
 mod open_segments;

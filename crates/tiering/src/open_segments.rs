@@ -1,7 +1,6 @@
 //! The remote segments that consumers read, each with its manifest and the positions where its readers have stopped.
 
 use std::collections::HashMap;
-use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, Mutex};
 use std::task::Waker;
 use std::time::Duration;
@@ -13,6 +12,7 @@ use crate::chunk_cache::{Blocked, ChunkCache, FAILED_FOR, RETRY_AFTER, add_waker
 use crate::counters::Counters;
 use crate::host::Clock;
 use crate::lock::lock;
+use crate::marker_search::KeptSearches;
 use crate::segment::RemoteSegment;
 use crate::segment_objects::SegmentObjects;
 use crate::store::{Store, StoreError};
@@ -24,8 +24,7 @@ const MAX_OPEN: usize = 4096;
 pub(crate) struct OpenSegment {
     pub(crate) objects: SegmentObjects,
     pub(crate) segment: DetachedSegment,
-    /// The segments after it were seen to have no gap below this offset.
-    pub(crate) copied_until: AtomicI64,
+    pub(crate) searches: KeptSearches,
 }
 
 /// The open segments of a tier, and what is needed to open more.
@@ -86,7 +85,7 @@ impl OpenSegments {
                     Ok(Arc::new(OpenSegment {
                         objects,
                         segment,
-                        copied_until: AtomicI64::new(0),
+                        searches: KeptSearches::default(),
                     }))
                 });
             let now = this.clock.monotonic();

@@ -23,6 +23,7 @@ use crate::segment::PartitionId;
 use crate::segment_objects::Missing;
 use crate::tier::Tier;
 
+mod aborted;
 mod direct;
 
 /// The search for the end of a read looks at this many bytes after it.
@@ -271,77 +272,6 @@ impl Attempt<'_> {
         };
         let cache = &self.tier.cache;
         (cache.request(object, *position..position + 1, need, self.waker)).into()
-    }
-
-    /// The aborted transactions that overlap the batches. Their markers may be in any later segment, remote or local.
-    fn aborted(
-        &self,
-        first: &OpenSegment,
-        from: Offset,
-        slice: &LogSlice,
-    ) -> Result<Vec<AbortedTransaction>, Interrupt> {
-        let (to, mut found, mut local) = (slice.next_offset, Vec::new(), Vec::new());
-        // The local segments first: one that leaves the disk afterwards is in the tier by then.
-        let first_local = (self.log).collect_aborted(self.source, (from, to), &mut local)?;
-        let (mut next, mut is_complete, mut used) = (from, false, Vec::new());
-        while !is_complete
-            && let Some(span) = self.look(|segments| segments.aborts_from(&self.history, next))?
-            && span.from < first_local
-        {
-            let open = self.tier.open.get(&span.segment, Some(self.waker))?;
-            if open.objects.places.transaction.is_none() {
-                self.tier.known_mut().catalog.has_no_aborts(&span.segment);
-            }
-            is_complete = (open.segment)
-                .collect_aborted(self.source, (from, to), span.until, &mut found)
-                .map_err(|error| self.download(error, true))?;
-            next = span.until;
-            used.push(open);
-        }
-        (used.iter()).for_each(|open| self.tier.cache.release(&open.objects.indexes));
-        self.check_no_gap(
-            first,
-            from..if is_complete { next } else { first_local },
-            slice,
-        )?;
-        let mut aborted: Vec<AbortedTransaction> = Vec::new();
-        for txn in found.iter().chain(&local) {
-            // Segments that overlap repeat markers.
-            if (aborted.last()).is_none_or(|last| last.last_offset < txn.last_offset) {
-                aborted.push(AbortedTransaction {
-                    producer_id: txn.producer_id,
-                    first_offset: txn.first_offset,
-                    last_offset: txn.last_offset,
-                });
-            }
-        }
-        Ok(aborted)
-    }
-
-    /// A segment that the metadata lacks may have the marker that aborts batches of `slice`, which is from `first`.
-    fn check_no_gap(
-        &self,
-        first: &OpenSegment,
-        searched: Range<Offset>,
-        slice: &LogSlice,
-    ) -> Result<(), Interrupt> {
-        let known = searched
-            .start
-            .max(Offset(first.copied_until.load(Ordering::Relaxed)));
-        if known >= searched.end {
-            return Ok(());
-        }
-        let gap = self.look(|segments| segments.copied_until(&self.history, known))?;
-        first.copied_until.store(gap.0, Ordering::Relaxed);
-        if gap >= searched.end {
-            return Ok(());
-        }
-        let batches = slice.batches_via(self.source, searched.start);
-        let batches = batches.map_err(|error| self.download(error, true))?;
-        match batches.iter().any(|batch| batch.header.is_transactional()) {
-            true => Err((self.tier.not_in_tier(self.log, self.request.partition, gap)).into()),
-            false => Ok(()),
-        }
     }
 
     /// Have `count` chunks after `position` downloaded, also those of the next segments.

@@ -97,9 +97,7 @@ impl<'a> Output<'a> {
             .iter()
             .for_each(|piece| self.buffer.extend_from_slice(piece));
         self.next = header.next_offset();
-        if header.is_control() {
-            (self.segment.markers).add(position as u32, header.base_offset());
-        }
+        self.segment.note_written(header, position as u32);
         if self.buffer.len() >= self.chunk {
             self.write_out()?;
         }

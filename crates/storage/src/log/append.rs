@@ -221,8 +221,8 @@ impl Log {
         }
         self.assign_epoch(header.leader_epoch(), header.base_offset());
         self.update_producers(header, marker)?;
+        self.active.note_written(header, position);
         if header.is_control() {
-            self.active.markers.add(position, header.base_offset());
             self.reader.note_transactions();
         }
         self.end = header.next_offset();

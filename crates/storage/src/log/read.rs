@@ -28,12 +28,14 @@ mod append_time;
 mod batches;
 mod cut;
 mod detached_segment;
+mod markers;
 mod record_count;
 mod timestamp;
 
 pub use append_time::AppendedUntil;
 pub use batches::SliceBatch;
 pub use detached_segment::DetachedSegment;
+pub use markers::VisitBatch;
 pub use timestamp::TimestampMatch;
 
 use abort_check::AbortCheck;

@@ -305,14 +305,44 @@ fn the_scrubber_checks_transaction_indexes_with_the_batches_that_it_has_read() {
 }
 
 #[test]
-fn the_probe_for_transactions_reads_what_the_consumer_gets_and_then_ends() {
-    let mut cold = Cold::new();
-    cold.fill(6 * BATCHES_PER_MIB);
-    cold.restart();
-    for (number, slice) in fetches(&cold.log.reader()).iter().enumerate() {
-        let (_, cost) = cold.cost(|reader| reader.aborted_transactions(slice).unwrap());
-        assert!(cost.reads < 8 && cost.bytes < MIB * 5 / 4, "{cost:?}");
-        assert!(number < 3 || cost.reads == 0, "{cost:?}");
+fn read_committed_reads_only_the_end_of_a_segment_without_transactions() {
+    let Some(mut cold) = Cold::with_stamps() else {
+        return;
+    };
+    for _ in 0..2 {
+        cold.fill(3 * BATCHES_PER_MIB);
+        cold.restart();
+        for (number, slice) in fetches(&cold.log.reader()).iter().enumerate() {
+            let (_, cost) = cold.cost(|reader| reader.aborted_transactions(slice).unwrap());
+            assert!(cost.reads <= if number == 0 { 4 } else { 0 }, "{cost:?}");
+            assert!(cost.bytes < MIB / 4, "{cost:?}");
+        }
+    }
+}
+
+#[test]
+fn a_missing_transaction_index_is_found_when_nothing_is_left_of_the_producer() {
+    for (has_stamp, batches_after) in [(true, 0), (true, 3), (false, 3)] {
+        let mut cold = Cold::new();
+        cold.fill(3 * BATCHES_PER_MIB);
+        cold.restart();
+        let first_aborted = cold.log.log_end_offset();
+        cold.fill_as_producer(2, true);
+        end_txn(&mut cold.log, 1, false);
+        cold.fill(batches_after * BATCHES_PER_MIB);
+        cold.log.on_high_watermark(cold.log.log_end_offset());
+        cold.log.producers.remove_expired(0, Timestamp(6));
+        assert_eq!(cold.log.producers().producers().len(), 0);
+        cold.restart_after(true, |cold| {
+            std::fs::remove_file(cold.file(".txnindex")).unwrap();
+            if !has_stamp {
+                cold.remove_stamp();
+            }
+        });
+        let reader = cold.log.reader();
+        let mut slices = fetches(&reader).into_iter();
+        let failed = slices.find(|slice| reader.aborted_transactions(slice).is_err());
+        assert!(failed.unwrap().first_batch_base_offset <= first_aborted);
     }
 }
 

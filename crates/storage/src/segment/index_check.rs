@@ -13,7 +13,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use ottla_protocol::ids::{Offset, Timestamp};
 
@@ -29,7 +29,7 @@ use crate::fs::Source;
 /// partition has several batches in each millisecond, so reading all shorter stretches would mean reading all of it.
 const SHORTEST_STRETCH: u64 = 1024;
 /// A search by time waits for the check of this many bytes of a segment. A smaller segment needs no stamp.
-const BRIEF_BYTES: u64 = 1 << 20;
+pub(super) const BRIEF_BYTES: u64 = 1 << 20;
 
 /// The positions of batches that have no entries in the time index, and the largest timestamp that they may have.
 type Stretch = (Range<u64>, Timestamp);
@@ -53,7 +53,6 @@ pub(super) struct IndexTrust {
     /// The same for the transaction index, which `log/read/abort_check.rs` checks.
     is_txn_index_inherited: AtomicBool,
     is_txn_index_wrong: AtomicBool,
-    probed_batches: AtomicUsize,
 }
 
 impl Clone for IndexTrust {
@@ -67,7 +66,6 @@ impl Clone for IndexTrust {
             is_plausible: copy(&self.is_plausible),
             is_txn_index_inherited: copy(&self.is_txn_index_inherited),
             is_txn_index_wrong: copy(&self.is_txn_index_wrong),
-            probed_batches: self.probed_batches.load(Ordering::Relaxed).into(),
         }
     }
 }
@@ -98,15 +96,6 @@ impl Segment {
     /// Whether the transaction index was rejected, or its file was removed or cut while the log was open.
     pub(crate) fn has_wrong_txn_index(&self) -> bool {
         self.index_trust.is_txn_index_wrong.load(Ordering::Acquire) || self.txn_index.is_cut()
-    }
-
-    /// Number of its batches in which readers have looked for transactions.
-    pub(crate) fn probed_batches(&self) -> usize {
-        self.index_trust.probed_batches.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn add_probed_batches(&self, count: usize) {
-        (self.index_trust.probed_batches).fetch_add(count, Ordering::Relaxed);
     }
 
     /// The timestamps of the batches from `position` on were just read, and count for all later entries.

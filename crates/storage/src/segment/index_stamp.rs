@@ -11,6 +11,7 @@
 //! | u32 | CRC of that batch |
 //! | i64 | timestamp of the last entry of the time index |
 //! | i64 | offset of that entry |
+//! | u8 | 1, only if no batch up to that one is part of a transaction (`transactional_batches.rs`) |
 //!
 //! If the segment still has that batch and the time index that entry, no entry up to the batch is missing. That stays true
 //! whoever appends to the segment. The attribute needs no sync and no support by the file system, Apache Kafka or a copy:
@@ -25,7 +26,9 @@ use crate::error::ReadError;
 use crate::fs::Source;
 
 const ATTRIBUTE: &str = "user.ottla.indexed";
+/// Without the last field.
 const LEN: usize = 32;
+const NO_TRANSACTIONS: u8 = 1;
 
 /// What the stamp of a segment says about its time index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +51,12 @@ impl Stamp {
     }
 }
 
+struct Fields {
+    batch: FoundBatch,
+    indexed: TimestampOffset,
+    has_no_transactions: bool,
+}
+
 fn encode(batch: &FoundBatch, indexed: TimestampOffset) -> Vec<u8> {
     [
         // Positions in a segment fit in 31 bits.
@@ -61,12 +70,12 @@ fn encode(batch: &FoundBatch, indexed: TimestampOffset) -> Vec<u8> {
 }
 
 impl Segment {
-    /// Read the stamp, and compare it with the segment and its time index.
-    pub(crate) fn read_stamp(&self) -> Result<Stamp, ReadError> {
+    /// The fields of the stamp, if the segment has its batch.
+    fn stamped(&self) -> Result<Option<Fields>, ReadError> {
         let file = self.log.get_once()?;
-        let mut bytes = [0; LEN];
-        if file.read_attribute(ATTRIBUTE, &mut bytes).ok() != Some(LEN) {
-            return Ok(Stamp::Missing);
+        let mut bytes = [0; LEN + 1];
+        if file.read_attribute(ATTRIBUTE, &mut bytes).ok() < Some(LEN) {
+            return Ok(None);
         }
         let position = u32::from_be_bytes(bytes.first_chunk().copied().unwrap_or_default());
         let i64_at =
@@ -76,14 +85,31 @@ impl Segment {
             offset: Offset(i64_at(24)),
         };
         match self.header_at(&*file, position, self.size(), Source::Disk) {
-            Ok(batch) if encode(&batch, indexed) == bytes => {}
-            Err(ReadError::Io(error)) => return Err(error.into()),
-            _ => return Ok(Stamp::Missing),
+            Ok(batch) if encode(&batch, indexed) == bytes[..LEN] => Ok(Some(Fields {
+                batch,
+                indexed,
+                has_no_transactions: bytes[LEN] == NO_TRANSACTIONS,
+            })),
+            Err(ReadError::Io(error)) => Err(error.into()),
+            _ => Ok(None),
         }
+    }
+
+    /// The position below which the stamp says that no batch is part of a transaction.
+    pub(super) fn stamped_without_transactions(&self) -> Result<u64, ReadError> {
+        let stamped = self.stamped()?.filter(|it| it.has_no_transactions);
+        Ok(stamped.map_or(0, |it| it.batch.end()))
+    }
+
+    /// Read the stamp, and compare it with the segment and its time index.
+    pub(crate) fn read_stamp(&self) -> Result<Stamp, ReadError> {
+        let Some(Fields { batch, indexed, .. }) = self.stamped()? else {
+            return Ok(Stamp::Missing);
+        };
         let has_entry = self.time_index.last()? == indexed
             || self.time_index.lookup(indexed.timestamp)? == indexed;
         Ok(if has_entry {
-            Stamp::Covers(position)
+            Stamp::Covers(batch.position as u32)
         } else {
             Stamp::Contradicted
         })
@@ -100,7 +126,11 @@ impl Segment {
         // The start may have found a later timestamp in the last batches, which has no entry yet.
         let tail = self.max_of_tail.get();
         if tail.is_none_or(|tail| tail.timestamp <= indexed.timestamp) {
-            file.write_attribute(ATTRIBUTE, &encode(&batch, indexed))?;
+            let mut stamp = encode(&batch, indexed);
+            if !self.may_have_transactions(Source::Disk)? {
+                stamp.push(NO_TRANSACTIONS);
+            }
+            file.write_attribute(ATTRIBUTE, &stamp)?;
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "these are tests")]
 
+mod aborted;
 mod backups;
 mod cache;
 mod catalog;

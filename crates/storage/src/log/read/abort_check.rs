@@ -165,8 +165,7 @@ impl LogReader {
         Ok(())
     }
 
-    /// As [`Self::check_aborted`] for a consumer. In a log that shows no sign of transactions, only the first reads of
-    /// each segment look for them. If the markers cannot be read, the indexes are all that is known of them.
+    /// As [`Self::check_aborted`] for a consumer. If the markers cannot be read, the indexes are all that is known of them.
     pub(super) fn check_aborted_for_read(
         &self,
         set: &SegmentSet,
@@ -176,11 +175,12 @@ impl LogReader {
         if offsets.start >= self.abort_check.inherited_below() {
             return Ok(());
         }
-        let last = &set.from(offsets.end.plus(-1))[0];
-        if self.has_transactions.load(Ordering::Relaxed) || last.probed_batches() < STEP_BATCHES {
-            let compared = self.compare(set, offsets, source, Purpose::Consumer)?;
-            if compared.is_err() {
-                last.add_probed_batches(STEP_BATCHES);
+        let segments = set.from(offsets.start).iter();
+        for segment in segments.take_while(|it| it.base() < offsets.end) {
+            if segment.may_have_transactions(source)? {
+                return self
+                    .compare(set, offsets, source, Purpose::Consumer)
+                    .map(drop);
             }
         }
         Ok(())
@@ -306,7 +306,7 @@ fn transactional_batches(
                 return Err(segment.corrupt(scan.position(), what));
             }
             _ => {
-                (next, count) = (until, STEP_BATCHES);
+                next = until;
                 break;
             }
         };
@@ -320,10 +320,6 @@ fn transactional_batches(
             batches.push((batch.header, marker));
         }
         (next, count) = (batch.header.next_offset(), count + 1);
-    }
-    // Other readers skip the check of a probed segment, unless the log has transactions.
-    if batches.is_empty() {
-        segment.add_probed_batches(count);
     }
     Ok((batches, next.min(until)))
 }

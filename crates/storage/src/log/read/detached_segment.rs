@@ -3,13 +3,14 @@
 //! Its files may be anything that implements [`File`](crate::File). Their errors reach the caller unchanged, so a file
 //! can ask for bytes that it does not have yet, and the caller can repeat the read.
 
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_protocol::ids::{Offset, Timestamp};
 
-use super::{LogReader, LogSlice, TimestampMatch};
+use super::{LogReader, LogSlice, TimestampMatch, VisitBatch};
 use crate::error::ReadError;
 use crate::fs::{Fs, OsFs, Source};
 use crate::log::SegmentMeta;
@@ -92,6 +93,16 @@ impl DetachedSegment {
             !is_complete
         })?;
         Ok(is_complete)
+    }
+
+    /// As [`LogReader::visit_batches`].
+    pub fn visit_batches(
+        &self,
+        source: Source,
+        offsets: Range<Offset>,
+        visit: VisitBatch<'_>,
+    ) -> Result<(), ReadError> {
+        self.reader.visit_batches(source, offsets, visit).map(drop)
     }
 
     /// Find the first record with offset `from` or above and timestamp `at` or later.
