@@ -8,11 +8,12 @@ from collections.abc import Callable, Sequence
 from ..waiting import retrying, wait_until
 from .client import PATIENCE_S, Client, Unanswered
 from .ledger import Missing
+from .share_group import Shared
 from .streams import Compacted, Expired, Idempotent, Offsets, Plain, Stream, Trimmed
 from .transactions import Transactions
 
 # Transactions come first, to get the producer id 0.
-MIXED: Sequence[type[Stream]] = (Transactions, Plain, Idempotent, Compacted, Expired, Trimmed, Offsets)
+MIXED: Sequence[type[Stream]] = (Transactions, Plain, Idempotent, Compacted, Expired, Trimmed, Offsets, Shared)
 # The pause between two steps of a stream keeps the load modest.
 PAUSE_S = 0.012
 

@@ -90,7 +90,9 @@ class Site:
         shared = {**BUSY, "default.replication.factor": size, "min.insync.replicas": min(size, 2),
                   "offsets.topic.num.partitions": 1, "offsets.topic.replication.factor": size,
                   "transaction.state.log.num.partitions": size, "transaction.state.log.replication.factor": size,
-                  "transaction.state.log.min.isr": min(size, 2), **properties}
+                  "transaction.state.log.min.isr": min(size, 2), "share.coordinator.state.topic.num.partitions": 1,
+                  "share.coordinator.state.topic.replication.factor": size, "share.coordinator.state.topic.min.isr": min(size, 2),
+                  **properties}
         with contextlib.ExitStack() as undo:
             folder = Path(undo.enter_context(tempfile.TemporaryDirectory(prefix="power-cuts-")))
             if has_controller:
