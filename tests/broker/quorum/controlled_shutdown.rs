@@ -7,7 +7,7 @@ use ottla_tests::client::{Client, produce_request};
 use ottla_tests::node::{Node, eventually};
 use ottla_tests::records;
 
-use super::{cluster, healthy, write};
+use super::{OTTLA, cluster, healthy, write};
 
 /// Writes `value` with acks=1, and returns the error code.
 async fn produce(client: &mut Client, value: &str) -> i16 {
@@ -51,4 +51,24 @@ async fn writes_with_acks_1_survive_the_shutdown_of_their_leader() {
     let read: HashSet<_> = read.lines().collect();
     acknowledged.retain(|it| !read.contains(it.as_str()));
     assert_eq!(acknowledged, [""; 0]);
+}
+
+#[test]
+fn a_second_signal_ends_a_broker_that_waits_for_its_controller() {
+    let mut voters = Node::voters(OTTLA, 1);
+    voters[0].only_controller();
+    voters[0].start();
+    let mut broker = Node::new(OTTLA, 2);
+    broker.only_broker(&voters);
+    for _ in 0..3 {
+        broker.start();
+        broker.ready();
+        voters[0].signal("STOP");
+        // Signals of one kind can merge.
+        broker.signal("INT");
+        broker.signal("TERM");
+        assert!(matches!(broker.ended(), Some(130 | 143)));
+        assert!(!broker.log().contains("panicked"), "{}", broker.log());
+        voters[0].signal("CONT");
+    }
 }

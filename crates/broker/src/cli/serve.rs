@@ -124,8 +124,9 @@ pub(super) fn run(args: &ServeArgs) -> Exit {
                 reload_on_hangup(load, log);
                 serve(config, launch, args.stop_with_stdin).await
             });
-            // Blocking tasks that still run are abandoned: everything that must be on disk already is.
-            runtime.shutdown_background();
+            // The process ends next. After a second signal other threads still use the runtime, and its timers would panic
+            // if it were shut down.
+            std::mem::forget(runtime);
             exit
         }
         Err(error) => fail(Exit::Failure, &format!("cannot start threads: {error}")),
