@@ -264,7 +264,7 @@ class Trimmed(Stream):
 
 
 class Offsets(Stream):
-    """A group commits ever higher offsets, and never repeats a request."""
+    """A group commits the end of a log whose records have acks=1, and never repeats a request."""
 
     topic = group = "offsets"
 
@@ -274,7 +274,8 @@ class Offsets(Stream):
         self.commits = 0
 
     def step(self) -> None:
-        self.sent = next(self.numbers)
+        self.client.produce(self.topic, 0, encode(self.new_records(0, now_ms(), 0)), 1)
+        self.sent = self.client.offset(self.topic, 0, -1)
         topics = [{"name": self.topic, "partitions": [{"committed_offset": self.sent, "committed_leader_epoch": -1}]}]
         body = {"group_id": self.group, "generation_id_or_member_epoch": -1, "topics": topics}
         self.client.to_coordinator(GROUP, self.group, schema.OFFSET_COMMIT, 7, body)
@@ -284,6 +285,8 @@ class Offsets(Stream):
         found = self.client.insist(lambda: self.client.committed_offset(self.group, self.topic))
         if not self.acknowledged <= found <= self.sent:
             raise Missing(f"group {self.group} has committed offset {self.acknowledged} and sent {self.sent}, but has {found}")
+        if found > (end := self.client.insist(lambda: self.client.offset(self.topic, 0, -1))):
+            raise Missing(f"group {self.group} would skip the next records: it has the offset {found}, and the log ends at {end}")
 
     def counts(self) -> Counter[str]:
         return Counter({"offsets committed": self.commits})

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{Offset, PartitionIndex};
 
 use crate::broker::Broker;
 use crate::computation::in_order::InOrder;
@@ -11,6 +12,7 @@ use crate::coordinator::group::message::{GroupRequest, GroupResponse, Origin};
 use crate::coordinator::group::topic_access::TopicAccess;
 use crate::faults;
 use crate::metadata::controller::restore::was_restored;
+use crate::partition::pending_commits::PendingCommits;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource, Subject};
 
@@ -18,16 +20,44 @@ use crate::security::{Operation, Resource, Subject};
 const START_WAIT: Duration = Duration::from_millis(500);
 const START_POLL: Duration = Duration::from_millis(5);
 
-/// The topics of an OffsetCommit or TxnOffsetCommit request, each with the indexes of its partitions.
-macro_rules! partitions_of {
+/// The topics of an OffsetCommit or TxnOffsetCommit request, each with the indexes and offsets of its partitions.
+macro_rules! offsets_of {
     ($request:expr) => {
         Vec::from_iter($request.topics.iter().map(|topic| {
-            let indexes = topic.partitions.iter().map(|it| it.partition_index);
-            (topic.name.as_str(), Vec::from_iter(indexes))
+            let partitions = topic.partitions.iter();
+            let offsets = partitions.map(|it| (it.partition_index, it.committed_offset));
+            (topic.name.as_str(), Vec::from_iter(offsets))
         }))
     };
 }
-pub(super) use partitions_of;
+pub(super) use offsets_of;
+
+/// What has to be done before `group` commits these offsets.
+///
+/// The records below them go to disk first. Otherwise a power failure could keep the offset and lose the records, and the
+/// group would skip the new ones that take their place. A partition whose flush fails goes offline.
+pub(super) async fn before_commit(
+    broker: &Broker,
+    group: &str,
+    offsets: &[(&str, Vec<(i32, i64)>)],
+) {
+    let mut flushes = PendingCommits::default();
+    for (name, offsets) in offsets {
+        let topic = broker.partitions().topic(name);
+        for (index, offset) in offsets {
+            if let Some(topic) = &topic
+                && let Ok(partition) = topic.partition(PartitionIndex(*index))
+                && let Some(records) = partition.unflushed_below(Offset(*offset))
+            {
+                flushes.add((), partition, records);
+            }
+        }
+    }
+    flushes.wait().done().await;
+    (broker.leaders())
+        .before_commit_of(broker.groups(), group, offsets)
+        .await;
+}
 
 /// The client that sent the request, as recorded by the coordinator.
 pub(super) fn origin(context: &RequestContext<'_>, version: i16) -> Origin {

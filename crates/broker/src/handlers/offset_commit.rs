@@ -16,7 +16,7 @@ use ottla_protocol::declared::offset_commit::{
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::offset_commit_request as coordinator;
 
-use super::group_request::{ask, origin, partitions_of};
+use super::group_request::{ask, before_commit, offsets_of, origin};
 use super::offset_topics::OffsetTopics;
 use super::outcomes::{About, NO_MESSAGE, copy, either};
 use super::{Errors, Handler, ThrottleTime, group_events};
@@ -69,10 +69,7 @@ impl Handler for OffsetCommit {
             return response;
         }
         let group = known.group_id.clone();
-        broker
-            .leaders()
-            .before_commit_of(broker.groups(), &group, partitions_of!(known))
-            .await;
+        before_commit(broker, &group, &offsets_of!(known)).await;
         let mut reset = group_events::reset_by(broker, context, &known).await;
         let request = GroupRequest::OffsetCommit(origin(context, version), known);
         let committed = ask(broker, &group, request, |response| match response {

@@ -18,7 +18,7 @@ use ottla_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::txn_offset_commit_request as coordinator;
 
-use super::group_request::{ask, partitions_of};
+use super::group_request::{ask, before_commit, offsets_of};
 use super::offset_topics::OffsetTopics;
 use super::outcomes::{About, NO_MESSAGE, copy, either};
 use super::transaction_request::{EMPTY_ID, begin_writes, producer};
@@ -206,10 +206,7 @@ async fn commit(
         guard: permission.guard(),
     };
     let group = request.group_id.clone();
-    broker
-        .leaders()
-        .before_commit_of(broker.groups(), &group, partitions_of!(request))
-        .await;
+    before_commit(broker, &group, &offsets_of!(request)).await;
     let request = GroupRequest::TxnOffsetCommit(producer, request);
     let response = ask(broker, &group, request, |response| match response {
         GroupResponse::TxnOffsetCommit(response) => Some(response),

@@ -52,6 +52,20 @@ impl Partition {
         self.flushed_offset.is_flushed(upto)
     }
 
+    /// The records below `offset` that consumers can have read, if no disk has them yet. Only those with acks=0 or acks=1
+    /// in a partition without followers can be in that state, because followers flush all records before they are committed.
+    pub fn unflushed_below(&self, offset: Offset) -> Option<Uncommitted> {
+        let upto = offset.min(self.offsets().high_watermark);
+        let must_flush =
+            !self.has_followers() && !self.is_flushed(upto) && self.rules().flush_on_acks_all;
+        must_flush.then(|| Uncommitted {
+            upto,
+            leader_epoch: self.leader_epoch(),
+            must_flush,
+            must_replicate: false,
+        })
+    }
+
     /// Whether `records` are committed already, and this broker has led the partition since they were appended.
     pub fn is_committed(&self, records: Uncommitted) -> bool {
         let is_replicated = || {

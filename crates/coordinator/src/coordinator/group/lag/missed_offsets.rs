@@ -97,7 +97,7 @@ impl Leaders {
         self: &Arc<Self>,
         coordinator: &GroupCoordinator,
         group: &str,
-        topics: Vec<(&str, Vec<i32>)>,
+        topics: &[(&str, Vec<(i32, i64)>)],
     ) {
         if !self.has_seen_deletions() {
             return;
@@ -132,12 +132,11 @@ impl Leaders {
     }
 
     /// `None` if none of these partitions is known to have deleted records.
-    fn log_starts(&self, name: &str, partitions: &[i32]) -> Option<LogStarts> {
+    fn log_starts(&self, name: &str, partitions: &[(i32, i64)]) -> Option<LogStarts> {
         let topic = self.partitions.topic(name)?;
         let starts = partitions
             .iter()
-            .copied()
-            .map(PartitionIndex)
+            .map(|(index, _)| PartitionIndex(*index))
             .filter_map(|index| {
                 let start = topic.replica(index).ok()?.leader_start_offset();
                 (start > Offset(0)).then_some((index, start))
@@ -268,8 +267,8 @@ mod tests {
             client_id: "c".into(),
             client_host: "/127.0.0.1".into(),
         };
-        let topics = vec![(topic, Vec::from_iter(0..count))];
-        leaders.before_commit_of(groups, "g", topics).await;
+        let topics = [(topic, Vec::from_iter((0..count).map(|index| (index, 0))))];
+        leaders.before_commit_of(groups, "g", &topics).await;
         let request = || GroupRequest::OffsetCommit(origin.clone(), request.clone());
         while groups.ask("g", request()).await == Err(ResponseError::CoordinatorLoadInProgress) {
             tokio::task::yield_now().await;
