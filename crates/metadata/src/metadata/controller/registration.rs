@@ -432,13 +432,12 @@ fn knows_its_losses(known: &BrokerRegistration, request: &BrokerRegistrationRequ
         && (!has_feature(known, MAJORITY_FEATURE) || announces(request, MAJORITY_FEATURE))
 }
 
-/// Whether the request is from a broker of Ottla with the same directories as the registered one.
+/// Whether the request is from a broker of Ottla with all directories of the registered one. It may have added some.
 fn is_same_node(known: &BrokerRegistration, request: &BrokerRegistrationRequest) -> bool {
     let (old, new) = (&known.record().log_dirs, &request.log_dirs);
     has_feature(known, PRESENCE_FEATURE)
         && reports_logs(request)
         && !old.is_empty()
-        && old.len() == new.len()
         && old.iter().all(|id| new.contains(id))
 }
 

@@ -474,6 +474,25 @@ fn a_move_waits_for_its_source_even_if_unclean_elections_are_allowed() {
     }
 }
 
+/// Broker 2 has the latest epoch in its log, but lacks the records that 1 and 3 commit afterwards.
+#[test]
+fn a_crashed_replica_stays_eligible_with_another_directory() {
+    use Step::{AddDir, Blackout, Elect, Impair, Reassign, Recover, ReplaceDisk};
+    let steps = vec![
+        (Reassign(vec![2, 1, 3]), true),
+        (Impair(1, Impairment::DelayMetadata), false),
+        (Elect, false),
+        (Reassign(vec![1, 2]), true),
+        (Recover(1), false),
+        (Impair(2, Impairment::Isolate), false),
+        (Elect, true),
+        (Blackout, false),
+        (AddDir(3), true),
+        (ReplaceDisk(1), true),
+    ];
+    assert_eq!(play(&Sequence { topic: 'a', steps }), Ok(()));
+}
+
 #[test]
 fn a_failing_sequence_is_shrunk_to_the_steps_that_matter() {
     let mut sequence = Sequence::generate(&mut Random(1), 'a', STEPS);
