@@ -248,6 +248,13 @@ impl SharePartitionManager {
             if acquire.max_records <= 0 {
                 break;
             }
+            // The reads of later partitions may have waited.
+            let partition = &targets[found.target].partition;
+            if let Err(error) = partition.check_leader_since(found.shared.leader_epoch) {
+                attempt.results.push((found.target, Err(error)));
+                attempt.is_enough = true;
+                continue;
+            }
             let end = found.shared.lock().partition.end_offset();
             match self.acquire(&mut acquire, &request.settings, &found) {
                 Some(records) => {

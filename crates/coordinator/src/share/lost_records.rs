@@ -20,7 +20,8 @@ pub(super) async fn read_without_lost_records(
     leader_epoch: LeaderEpoch,
 ) -> Result<StoredState, StateError> {
     // This comes first, because a read replaces the stored epoch.
-    if let Some((stored, epoch)) = of_earlier_epoch(coordinator, key, leader_epoch).await?
+    if let Some((stored, epoch)) =
+        of_earlier_epoch(coordinator, key, partition, leader_epoch).await?
         && let Some((_, end)) = partition.end_offset_for_epoch(epoch)
         && let Some(kept) = below(&stored, end.0)
     {
@@ -40,6 +41,7 @@ pub(super) async fn read_without_lost_records(
 async fn of_earlier_epoch(
     coordinator: &ShareCoordinator,
     key: &SharePartitionKey,
+    partition: &Partition,
     current: LeaderEpoch,
 ) -> Result<Option<(StoredState, LeaderEpoch)>, StateError> {
     if current == LeaderEpoch(0) {
@@ -53,13 +55,14 @@ async fn of_earlier_epoch(
         Err(StateError::Other(ResponseError::FencedLeaderEpoch)) => return Ok(None),
         stored => stored?,
     };
-    // Apache Kafka stores a reset of the offsets with epoch 0, whenever it was made.
-    let epoch = if summary.leader_epoch > 0 || !stored.batches.is_empty() {
-        summary.leader_epoch
-    } else if coordinator.is_ottla(key) {
-        current.0 - 1
-    } else {
+    // Apache Kafka stores a reset of the offsets with epoch 0, whenever it was made. In doubt, a leader that can commit
+    // alone repeats records, because it may have lost some.
+    let may_be_reset = summary.leader_epoch == 0 && stored.batches.is_empty();
+    let commits_alone = !partition.has_followers() || partition.rules().min_in_sync_replicas <= 1;
+    let epoch = if may_be_reset && !(commits_alone && coordinator.is_ottla(key)) {
         current.0
+    } else {
+        summary.leader_epoch
     };
     Ok(Some((stored, LeaderEpoch(epoch))))
 }

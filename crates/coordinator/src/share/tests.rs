@@ -487,12 +487,27 @@ async fn lost_records_are_told_from_later_ones_after_further_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_start_offset_among_lost_records_is_taken_back_after_further_restarts() {
+    let group = Group::new(&[]).await;
+    group.append(6);
+    let reset = group.coordinator.initialize(group.key.clone(), 1, 6);
+    reset.await.unwrap();
+    let group = group.power_failure();
+    group.append(10);
+    group.partition.log().flush().unwrap();
+    let group = group.power_failure();
+    group.open_session("a");
+    assert_eq!(group.acquire("a", 20).await, [(0, 9, 1)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_reset_in_the_current_epoch_is_not_taken_back() {
     let group = Group::new(&[]).await.power_failure();
     group.append(5);
     group.append(5);
     let reset = group.coordinator.initialize(group.key.clone(), 1, 5);
     reset.await.unwrap();
+    group.open_session("a");
     assert_eq!(group.acquire("a", 20).await, [(5, 9, 1)]);
 }
 

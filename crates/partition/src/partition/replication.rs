@@ -138,7 +138,7 @@ impl Partition {
     }
 
     /// Whether this broker leads the partition and it has other replicas.
-    pub(crate) fn has_followers(&self) -> bool {
+    pub fn has_followers(&self) -> bool {
         self.replication.has_followers.load(Ordering::Acquire)
     }
 
