@@ -38,6 +38,8 @@ struct Shared {
     mounts: Mutex<Vec<PathBuf>>,
     /// What [`Fs::available`] returns, if it is limited.
     available: Mutex<Option<u64>>,
+    /// A part of the names of files that do not fit on the disk.
+    too_large: Mutex<Option<String>>,
     syncs: AtomicU64,
 }
 
@@ -95,6 +97,11 @@ impl CrashFs {
     /// Report this many free bytes, or unlimited space for `None`. Writes succeed regardless.
     pub fn set_available(&self, bytes: Option<u64>) {
         *lock(&self.0.available) = bytes;
+    }
+
+    /// Have no space for files whose names contain `text`.
+    pub fn refuse_files(&self, text: &str) {
+        *lock(&self.0.too_large) = Some(text.to_owned());
     }
 
     /// Let reads of this position in a file fail as those of a bad sector do, or of none. This outlasts renames and crashes.
@@ -159,6 +166,10 @@ impl CrashFs {
 
 impl Fs for CrashFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        if (lock(&self.0.too_large).as_ref()).is_some_and(|it| path.to_string_lossy().contains(it))
+        {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         let (dir, name) = self.disk().parent(path)?;
         let found = self.disk().names(dir)?.get(&name).copied();
         let found = found.map(|node| self.disk().follow(node)).transpose()?;

@@ -308,6 +308,9 @@ impl Fetcher {
 
     /// A log that is cut below its own start is copied again from `leader_start`. Otherwise it would count as in sync without
     /// the leader's records, and as the next leader it would have the other replicas delete them.
+    ///
+    /// A full disk has no room to keep an uncommitted tail. That must not stand in the way once the leader has deleted
+    /// everything before it.
     fn truncate_to_leader(
         &self,
         followed: &Followed,
@@ -317,7 +320,18 @@ impl Fetcher {
     ) -> FetchState {
         let log = followed.partition.reader();
         let old_start = log.log_start_offset();
-        let state = self.truncate(followed, truncation, delayed);
+        let outcome = (self.manager).truncate_follower(
+            &followed.partition,
+            followed.leader_epoch,
+            truncation,
+        );
+        let committed = followed.partition.offsets().high_watermark;
+        if let Err(FollowError::Log(AppendError::NoSpace(_))) = outcome
+            && matches!(truncation, Truncation::To(cut) if committed <= cut && cut <= leader_start)
+        {
+            return self.truncate(followed, Truncation::Fully(leader_start), delayed);
+        }
+        let state = self.state_after(&followed.partition, truncation, outcome, delayed);
         let end = log.log_end_offset();
         match end < old_start && (Offset(0)..end).contains(&leader_start) {
             true => self.truncate(followed, Truncation::Fully(leader_start), delayed),
@@ -332,7 +346,18 @@ impl Fetcher {
         delayed: FetchState,
     ) -> FetchState {
         let (partition, epoch) = (&followed.partition, followed.leader_epoch);
-        match self.manager.truncate_follower(partition, epoch, truncation) {
+        let outcome = self.manager.truncate_follower(partition, epoch, truncation);
+        self.state_after(partition, truncation, outcome, delayed)
+    }
+
+    fn state_after(
+        &self,
+        partition: &Partition,
+        truncation: Truncation,
+        outcome: Result<(), FollowError>,
+        delayed: FetchState,
+    ) -> FetchState {
+        match outcome {
             Ok(()) | Err(FollowError::Outdated) => FetchState::Ready,
             Err(error) => {
                 ottla_runtime::error!(partition = %partition.id, ?truncation, %error, "cannot truncate the log");
