@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use ottla_protocol::deletion_fields;
+use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
@@ -20,6 +22,7 @@ use tempfile::TempDir;
 use tokio::time::Instant;
 
 const OUT_OF_RANGE: i16 = 1;
+const FENCED_LEADER_EPOCH: i16 = 74;
 const HOUR_MS: i64 = 3_600_000;
 const PATIENCE: Duration = Duration::from_secs(60);
 const EARLIEST: i64 = -2;
@@ -61,9 +64,17 @@ async fn delete_records(
             .with_partition_index(*index)
             .with_offset(*offset)
     });
+    delete(client, topic, partitions.collect()).await
+}
+
+async fn delete(
+    client: &mut Client,
+    topic: &str,
+    partitions: Vec<DeleteRecordsPartition>,
+) -> Vec<(i16, i64)> {
     let topic = DeleteRecordsTopic::default()
         .with_name(topic_name(topic))
-        .with_partitions(partitions.collect());
+        .with_partitions(partitions);
     let request = DeleteRecordsRequest::default()
         .with_topics(vec![topic])
         .with_timeout_ms(10_000);
@@ -279,6 +290,22 @@ async fn delete_records_sets_the_log_start_offset_and_returns_it() {
             .base_offset,
         8
     );
+}
+
+#[tokio::test]
+async fn an_offset_of_an_earlier_leader_epoch_deletes_no_later_records() {
+    let mut broker = TestBroker::start().await;
+    let mut client = broker.client().await;
+    client.create_topic("t", 1, &[]).await;
+    client.produce("t", 0, records::batch(&["a", "b"])).await;
+    broker.restart().await;
+    let mut client = broker.client().await;
+    client.produce("t", 0, records::batch(&["c", "d"])).await;
+    for (offset, answered) in [(3, (FENCED_LEADER_EPOCH, -1)), (2, (0, 2))] {
+        let mut wanted = DeleteRecordsPartition::default().with_offset(offset);
+        deletion_fields::set_last_epoch(&mut wanted, LeaderEpoch(0));
+        assert_eq!(delete(&mut client, "t", vec![wanted]).await, [answered]);
+    }
 }
 
 #[tokio::test]

@@ -6,8 +6,9 @@
 //! is not an error. A broker that loses the leadership while it waits answers NOT_LEADER_OR_FOLLOWER, because the next
 //! leader may still have the records.
 //!
-//! Unlike in Apache Kafka, an offset can be above the high watermark while the ISR is below `min.insync.replicas`
-//! (`partition/retention/uncommitted.rs`).
+//! `ottla topic trim` adds a leader epoch to each offset, which can then be above the high watermark while the ISR is below
+//! `min.insync.replicas` (`partition/retention/uncommitted.rs`). FENCED_LEADER_EPOCH means that later records have taken
+//! some of those offsets.
 //!
 //! Internal topics get INVALID_TOPIC_EXCEPTION, topics that are compacted but not deleted POLICY_VIOLATION, and so does
 //! `__remote_log_metadata` while it is in use.
@@ -16,12 +17,13 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
+use ottla_protocol::messages::delete_records_request::DeleteRecordsPartition;
 use ottla_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
 use ottla_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
+use ottla_protocol::{ResponseError, deletion_fields};
 use tokio::time::{Instant, sleep};
 
 use super::outcomes::{NO_MESSAGE, by_name};
@@ -76,9 +78,10 @@ impl Handler for DeleteRecords {
         let timeout = Duration::from_millis(timeout_ms);
         let deadline = Instant::now() + timeout;
         let partitions = Arc::clone(broker.partitions());
-        prepare(&partitions, &request, &denied, deadline).await;
+        let mut wanted = resolve(&partitions, &request, &denied);
+        prepare(&mut wanted, deadline).await;
         // Blocks, because the new log start offset is written to disk.
-        let work = spawn::blocking(move || delete(&partitions, request, &denied));
+        let work = spawn::blocking(move || delete(&partitions, wanted));
         let deleted = work.await.unwrap_or_else(|error| {
             tracing::error!(%error, "cannot delete records");
             Vec::new()
@@ -100,14 +103,51 @@ impl Handler for DeleteRecords {
     }
 }
 
-/// The result for each partition: `T` if its records were deleted.
+/// The result of a step for each partition.
 type Results<T> = Vec<PartitionResult<T>>;
 type PartitionResult<T> = ((TopicName, i32), Result<T, ResponseError>);
+
+/// What is to be deleted in a partition that this broker leads.
+struct Wanted {
+    partition: Arc<Partition>,
+    /// The leader epoch when the request arrived.
+    epoch: LeaderEpoch,
+    offset: Offset,
+    may_be_uncommitted: bool,
+}
+
+impl Wanted {
+    fn new(
+        partition: Arc<Partition>,
+        asked: &DeleteRecordsPartition,
+    ) -> Result<Self, ResponseError> {
+        let epoch = partition.leader_epoch();
+        let offset = Offset(asked.offset);
+        let last_epoch = deletion_fields::last_epoch(asked);
+        let end = last_epoch.and_then(|it| partition.end_offset_for_epoch(it));
+        if last_epoch < Some(epoch) && end.is_some_and(|(_, end)| end < offset) {
+            return Err(ResponseError::FencedLeaderEpoch);
+        }
+        Ok(Self {
+            partition,
+            epoch,
+            offset,
+            may_be_uncommitted: last_epoch.is_some(),
+        })
+    }
+
+    /// Ask the controller for what the deletion needs. True while it has not answered.
+    fn must_wait(&self) -> bool {
+        self.may_be_uncommitted
+            && self.partition.is_leader_since(self.epoch)
+            && self.partition.prepare_deletion(self.offset)
+    }
+}
 
 /// A partition whose records this broker has deleted in its own log.
 struct Deleted {
     partition: Arc<Partition>,
-    /// The leader epoch just before the deletion.
+    /// The leader epoch when the request arrived.
     epoch: LeaderEpoch,
     /// The log start offset just before the deletion.
     old_start: Offset,
@@ -152,61 +192,59 @@ fn event(of_topic: &[PartitionResult<Deleted>]) -> Option<NewEvent> {
     (!moves.is_empty()).then(|| NewEvent::new(Action::RecordsDeleted, &text).topic(topic))
 }
 
-/// Wait until the controller allows the deletion of uncommitted records, where the request names any.
-async fn prepare(
+/// Find the partitions, except those of the topics in `denied`.
+fn resolve(
     partitions: &PartitionManager,
     request: &DeleteRecordsRequest,
     denied: &[TopicName],
-    deadline: Instant,
-) {
-    let mut waiting = Vec::new();
-    for topic in (request.topics.iter()).filter(|it| denied.binary_search(&it.name).is_err()) {
-        for wanted in &topic.partitions {
-            let key = (topic.name.clone(), wanted.partition_index);
-            waiting.extend(find(partitions, &key).map(|it| (it, Offset(wanted.offset))));
-        }
-    }
+) -> Results<Wanted> {
+    let listed = request.topics.iter().flat_map(|topic| {
+        (topic.partitions.iter()).map(|it| ((topic.name.clone(), it.partition_index), it))
+    });
+    // If a partition is listed twice, the last offset counts, as in Kafka.
+    let resolved = listed.latest().into_iter().map(|(key, asked)| {
+        let wanted = if denied.binary_search(&key.0).is_ok() {
+            Err(ResponseError::TopicAuthorizationFailed)
+        } else {
+            find(partitions, &key).and_then(|it| Wanted::new(it, asked))
+        };
+        (key, wanted)
+    });
+    resolved.collect()
+}
+
+/// Wait until the controller allows the deletion of uncommitted records, where the request names any.
+async fn prepare(wanted: &mut Results<Wanted>, deadline: Instant) {
+    let mut waiting = Vec::from_iter(wanted.iter_mut().map(|(_, it)| it));
     loop {
-        waiting.retain(|(partition, offset)| partition.prepare_deletion(*offset));
+        waiting.retain(|it| it.as_ref().is_ok_and(Wanted::must_wait));
         if waiting.is_empty() || Instant::now() >= deadline {
-            return;
+            break;
         }
         sleep(REPLICAS_PERIOD).await;
     }
+    for late in waiting {
+        *late = Err(ResponseError::RequestTimedOut);
+    }
 }
 
-/// Delete records, except from the topics in `denied`. Returns the new log start offsets of this broker.
-fn delete(
-    partitions: &PartitionManager,
-    request: DeleteRecordsRequest,
-    denied: &[TopicName],
-) -> Results<Deleted> {
-    // If a partition is listed twice, the last offset counts, as in Kafka.
-    let mut wanted = Vec::new();
-    for topic in request.topics {
-        for partition in topic.partitions {
-            let key = (topic.name.clone(), partition.partition_index);
-            wanted.push((key, Offset(partition.offset)));
-        }
-    }
+/// Delete the records. Returns the new log start offsets of this broker.
+fn delete(partitions: &PartitionManager, wanted: Results<Wanted>) -> Results<Deleted> {
     let (mut results, mut keys, mut work) = (Vec::new(), Vec::new(), Vec::new());
-    for (key, offset) in wanted.into_iter().latest() {
-        let found = if denied.binary_search(&key.0).is_ok() {
-            Err(ResponseError::TopicAuthorizationFailed)
-        } else {
-            find(partitions, &key)
-        };
-        match found {
-            Ok(partition) => {
-                let old_start = partition.reader().log_start_offset();
-                keys.push((key, partition.leader_epoch(), old_start));
-                work.push((partition, offset));
+    for (key, wanted) in wanted {
+        match wanted {
+            Ok(it) => {
+                if it.may_be_uncommitted {
+                    it.partition.commit_for_deletion(it.offset);
+                }
+                keys.push((key, it.partition.reader().log_start_offset()));
+                work.push((it.partition, it.offset, it.epoch));
             }
             Err(error) => results.push((key, Err(error))),
         }
     }
     let done = partitions.delete_records(&work);
-    for (((key, epoch, old_start), (partition, _)), start) in keys.into_iter().zip(work).zip(done) {
+    for (((key, old_start), (partition, _, epoch)), start) in keys.into_iter().zip(work).zip(done) {
         let start = start.map_err(|error| error.code());
         results.push((
             key,

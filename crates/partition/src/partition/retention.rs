@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{Offset, Timestamp};
+use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_storage::error::{AppendError, ReadError};
 use ottla_storage::fs::Source;
 use ottla_storage::retention::{Expiry, LocalLog, RetainedLog};
@@ -147,17 +147,18 @@ impl Partition {
         Ok(())
     }
 
-    /// Advance the log start offset to `offset` and return the resulting one. It is not checkpointed yet.
+    /// Advance the log start offset to `offset` if this broker has led since `epoch`, and return the resulting one. It is not
+    /// checkpointed yet.
     pub(super) fn delete_before(
         &self,
         offset: Offset,
+        epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<Offset, DeleteRecordsError> {
         let rules = self.rules();
         if rules.log.compact && !rules.log.delete || rules.mirror.is_some() {
             return Err(DeleteRecordsError::Policy);
         }
-        self.commit_for_deletion(offset);
         let visible = self.visible_via(Source::Disk, now);
         let visible = visible.map_err(|error| DeleteRecordsError::Storage(error.to_string()))?;
         let end = visible.offsets.high_watermark;
@@ -166,21 +167,16 @@ impl Partition {
         } else {
             offset
         };
-        if offset < Offset(0) || offset > end {
-            return Err(DeleteRecordsError::OutOfRange(offset, end));
-        }
         {
             let mut log = self.lock_log();
-            if !self.assignment().is_leader() {
+            if !self.is_leader_since(epoch) {
                 return Err(DeleteRecordsError::NotLeader);
+            }
+            if offset < Offset(0) || offset > end {
+                return Err(DeleteRecordsError::OutOfRange(offset, end));
             }
             if let Some(error) = log.failure() {
                 return Err(DeleteRecordsError::Storage(error.to_string()));
-            }
-            // This broker may have followed another leader in the meantime, and truncated its log.
-            let committed = self.offsets().high_watermark;
-            if offset > committed {
-                return Err(DeleteRecordsError::OutOfRange(offset, committed));
             }
             let advanced = log.advance_start(offset);
             advanced.map_err(|error| DeleteRecordsError::Storage(error.to_string()))?;

@@ -233,7 +233,8 @@ async fn a_session_returns_only_news_and_reads_only_marked_partitions() {
 
     // A deleted record changes the log start offset, which is news even without records.
     let partition = cluster.partition("t", 7).unwrap();
-    let deleted = (cluster.broker.partitions()).delete_records(&[(partition, Offset(1))]);
+    let epoch = partition.leader_epoch();
+    let deleted = (cluster.broker.partitions()).delete_records(&[(partition, Offset(1), epoch)]);
     assert_eq!(*deleted[0].as_ref().unwrap(), Offset(1));
     assert_eq!(cluster.next(session, 7, vec![]).await, [(7, (0, 1, 1, 0))]);
 

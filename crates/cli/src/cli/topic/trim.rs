@@ -1,15 +1,16 @@
 //! `ottla topic trim`: deletes the records before an offset or a time in each partition.
 //!
-//! `-N` keeps at least N committed records. The offsets are only applied to the very topic in which they were found.
+//! `-N` keeps at least N committed records. The offsets are only applied to the very topic in which they were found, and
+//! only to the records of the leader epochs until then.
 
 use std::collections::BTreeMap;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{Offset, TopicPartition};
+use ottla_protocol::ids::{LeaderEpoch, Offset, TopicPartition};
 use ottla_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
 use ottla_protocol::messages::{BrokerId, DeleteRecordsRequest};
+use ottla_protocol::{ResponseError, deletion_fields};
 use uuid::Uuid;
 
 use super::id::topic_id;
@@ -44,11 +45,11 @@ pub(super) async fn run(
         Selection::of_partitions(named.collect())
     };
     place::check_unit(before);
+    let epochs = leader_epochs(client, topic).await?;
     let located = place::locate_for(before, client, &wanted, Readers::Any, &|_| true).await?;
     let is_unknown = |index: &&i32| !located.contains_key(&topic_partition(topic, **index));
     if let Some(index) = partitions.iter().find(is_unknown) {
-        let metadata = client.metadata(Some(&topics), false).await?;
-        let count = metadata.topics.first().map_or(0, |it| it.partitions.len());
+        let count = epochs.len();
         let what = format!("topic {topic} has no partition {index}, but {count} from 0");
         return Err(CommandError::Failed(what));
     }
@@ -79,7 +80,7 @@ pub(super) async fn run(
         }
     }
     if execute {
-        let attempt = async || delete_records(client, topic, id, &offsets).await;
+        let attempt = async || delete_records(client, topic, id, &offsets, &epochs).await;
         Retry::within(PATIENCE).run(attempt).await?;
     }
     table.print()?;
@@ -91,18 +92,31 @@ pub(super) async fn run(
     Ok(Exit::Success)
 }
 
+/// The current leader epoch of each partition, by its index.
+async fn leader_epochs(
+    client: &Client,
+    topic: &str,
+) -> Result<BTreeMap<i32, LeaderEpoch>, ClientError> {
+    let metadata = client.metadata(Some(&[topic.to_owned()]), false).await?;
+    let partitions = metadata.topics.iter().flat_map(|it| &it.partitions);
+    Ok((partitions.map(|it| (it.partition_index, LeaderEpoch(it.leader_epoch)))).collect())
+}
+
 async fn delete_records(
     client: &Client,
     topic: &str,
     id: Uuid,
     offsets: &BTreeMap<TopicPartition, Offset>,
+    epochs: &BTreeMap<i32, LeaderEpoch>,
 ) -> Result<(), ClientError> {
     let mut by_leader = BTreeMap::<BrokerId, Vec<DeleteRecordsPartition>>::new();
     let trimmed = Selection::of_partitions(offsets.keys().cloned().collect());
     for (partition, leader) in client.leaders_in(&trimmed).await? {
-        let wanted = DeleteRecordsPartition::default()
+        let mut wanted = DeleteRecordsPartition::default()
             .with_partition_index(partition.partition.0)
             .with_offset(offsets[&partition].0);
+        let epoch = epochs.get(&partition.partition.0).copied();
+        deletion_fields::set_last_epoch(&mut wanted, epoch.unwrap_or(LeaderEpoch::NONE));
         by_leader.entry(leader).or_default().push(wanted);
     }
     for (leader, partitions) in by_leader {
@@ -125,6 +139,12 @@ async fn delete_records(
             if one.error_code == ResponseError::PolicyViolation.code() {
                 return Err(ClientError::Invalid(format!(
                     "topic {topic} cannot be trimmed: its cleanup.policy does not include delete"
+                )));
+            }
+            if one.error_code == ResponseError::FencedLeaderEpoch.code() {
+                return Err(ClientError::Invalid(format!(
+                    "{} has a new leader, which has newer records at the offsets to delete: run the command again",
+                    topic_partition(topic, one.partition_index)
                 )));
             }
             check(

@@ -347,7 +347,7 @@ impl ShareCoordinator {
                 && pruned[shard] != upto
             {
                 pruned[shard] = upto;
-                wanted.push((Arc::clone(partition), upto));
+                wanted.push((Arc::clone(partition), upto, partition.leader_epoch()));
             }
         }
         if !wanted.is_empty() {

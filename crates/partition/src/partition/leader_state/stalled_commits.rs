@@ -2,7 +2,7 @@
 //!
 //! It commits nothing otherwise, because the replicas in the ELR must have all committed records. If their disks are too full
 //! for the rest of the log, only a deletion lets them catch up, and only committed records are deleted. So the leader first
-//! has the controller empty the ELR. That risks no record, because the deletion takes all that those replicas have.
+//! has the controller empty the ELR. That risks no record, but the partition now waits for this broker if it fails.
 
 use ottla_protocol::ids::Offset;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ottla_protocol::ids::Offset;
+use ottla_protocol::ids::{LeaderEpoch, Offset};
 
 use super::PartitionManager;
 use crate::partition::Partition;
@@ -62,22 +62,22 @@ impl PartitionManager {
         }
     }
 
-    /// Delete the records below the given offsets; -1 is the high watermark. Returns the new log start offset of each
-    /// partition, which is already checkpointed.
+    /// Delete the records below the given offsets in partitions that this broker has led since the given epochs; -1 is the
+    /// high watermark. Returns the new log start offset of each partition, which is already checkpointed.
     pub fn delete_records(
         &self,
-        wanted: &[(Arc<Partition>, Offset)],
+        wanted: &[(Arc<Partition>, Offset, LeaderEpoch)],
     ) -> Vec<Result<Offset, DeleteRecordsError>> {
         let now = self.clock.now();
-        let delete =
-            |(partition, offset): &(Arc<Partition>, Offset)| partition.delete_before(*offset, now);
-        let mut results: Vec<_> = wanted.iter().map(delete).collect();
+        let mut results: Vec<_> = (wanted.iter())
+            .map(|(partition, offset, epoch)| partition.delete_before(*offset, *epoch, now))
+            .collect();
         let done = wanted
             .iter()
             .zip(&results)
             .filter(|(_, result)| result.is_ok());
         let logs: Vec<_> = done
-            .map(|((partition, _), _)| Arc::clone(&partition.log))
+            .map(|((partition, ..), _)| Arc::clone(&partition.log))
             .collect();
         // This first flushes a log if its new start, or the snapshot of its producers, is not on disk yet.
         if let Err(error) = self.logs().release(&logs) {

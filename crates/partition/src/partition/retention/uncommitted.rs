@@ -44,8 +44,8 @@ impl Partition {
         must_wait
     }
 
-    /// Commit the records below `upto`, which the caller deletes next, if [`Self::prepare_deletion`] is done.
-    pub(super) fn commit_for_deletion(&self, upto: Offset) {
+    /// Commit the records below `upto`, which the caller deletes next, if [`Self::prepare_deletion`] is done. It blocks.
+    pub fn commit_for_deletion(&self, upto: Offset) {
         if !self.deletes_uncommitted(upto) {
             return;
         }

@@ -79,7 +79,9 @@ async fn an_error_ends_the_wait_at_once() {
         let deleting = async {
             sleep(10 * SECOND).await;
             let partition = cluster.partition("t", 0).unwrap();
-            let deleted = (cluster.broker.partitions()).delete_records(&[(partition, Offset(1))]);
+            let epoch = partition.leader_epoch();
+            let deleted =
+                (cluster.broker.partitions()).delete_records(&[(partition, Offset(1), epoch)]);
             assert!(deleted[0].is_ok());
         };
         let (fetched, ()) = tokio::join!(fetch_beside(&cluster, &request, 5), deleting);

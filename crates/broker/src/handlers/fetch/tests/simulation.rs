@@ -241,10 +241,11 @@ impl Simulation {
                 if let Some(partition) = cluster.partition(topic, index) {
                     let end = partition.offsets().last_stable.0;
                     let to = Offset(self.random.below_i64(end + 1));
+                    let epoch = partition.leader_epoch();
                     cluster
                         .broker
                         .partitions()
-                        .delete_records(&[(partition, to)]);
+                        .delete_records(&[(partition, to, epoch)]);
                 }
             }
             7 | 8 => (cluster.clock).advance(Duration::from_millis(self.random.below(60))),

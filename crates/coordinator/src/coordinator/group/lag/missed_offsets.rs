@@ -300,7 +300,10 @@ mod tests {
         let partition = Arc::clone(topic.partition(PartitionIndex(0)).unwrap());
         let now = node.partitions.now();
         partition.produce(batch(), None, false, now).unwrap();
-        let deleted = node.partitions.delete_records(&[(partition, Offset(1))]);
+        let epoch = partition.leader_epoch();
+        let deleted = node
+            .partitions
+            .delete_records(&[(partition, Offset(1), epoch)]);
         assert!(deleted[0].is_ok());
 
         STEPS.set(0);

@@ -173,7 +173,11 @@ fn the_default_rolls_and_deletes_as_apache_kafka_does() {
                 }
                 2 => {
                     start = end.min(start + random.below_i64(20));
-                    let trim = [(node.partition(), Offset(start))];
+                    let trim = [(
+                        node.partition(),
+                        Offset(start),
+                        node.partition().leader_epoch(),
+                    )];
                     node.manager.delete_records(&trim).remove(0).unwrap();
                 }
                 3 => node = node.restart(-1),

@@ -141,7 +141,11 @@ fn a_partition_is_led_followed_led_again_and_removed() {
     let fenced = Some(ResponseError::FencedLeaderEpoch);
     let unknown = Some(ResponseError::UnknownLeaderEpoch);
     assert_eq!(errors, [fenced, Some(NOT_LEADER), unknown]);
-    let deleted = (node.partitions).delete_records(&[(Arc::clone(&partition), Offset(1))]);
+    let deleted = (node.partitions).delete_records(&[(
+        Arc::clone(&partition),
+        Offset(1),
+        partition.leader_epoch(),
+    )]);
     assert_eq!(deleted[0].as_ref().unwrap_err().code(), NOT_LEADER);
 
     // The new epoch starts at the log end offset, even without a record in it.

@@ -259,7 +259,7 @@ fn a_failed_log_that_is_still_there_leaves_the_isr_and_is_kept() {
 fn full_followers_delete_records_for_good_and_resume() {
     let mut cluster = Simulation::with_full_followers();
     let leader = cluster.replica(ONE);
-    let wanted = [(Arc::clone(&leader), Offset(-1))];
+    let wanted = [(Arc::clone(&leader), Offset(-1), leader.leader_epoch())];
     let mut deleted = cluster.node(ONE).unwrap().manager.delete_records(&wanted);
     assert_eq!(deleted.remove(0).unwrap(), Offset(3));
     cluster.until("all have deleted", |_| leader.low_watermark() == Offset(3));
@@ -281,7 +281,7 @@ fn a_follower_fetches_on_while_its_log_start_is_checkpointed() {
     let mut cluster = Simulation::calm();
     let (leader, now) = (cluster.replica(ONE), cluster.clock.monotonic());
     let delete = |cluster: &mut Simulation, offset| {
-        let wanted = [(Arc::clone(&leader), Offset(offset))];
+        let wanted = [(Arc::clone(&leader), Offset(offset), leader.leader_epoch())];
         cluster
             .node(ONE)
             .unwrap()
@@ -323,7 +323,7 @@ fn log_starts_that_arrive_soon_after_a_checkpoint_wait_for_others() {
     let at = |ms| now + Duration::from_millis(ms);
     let delete = |cluster: &mut Simulation, offset| {
         let manager = &cluster.node(ONE).unwrap().manager;
-        let wanted = [(Arc::clone(&leader), Offset(offset))];
+        let wanted = [(Arc::clone(&leader), Offset(offset), leader.leader_epoch())];
         manager.delete_records(&wanted).remove(0).unwrap();
         let response = cluster.fetch_once(TWO);
         cluster.receive(response, false);

@@ -42,7 +42,10 @@ fn uncommitted_records_are_deleted_once_no_other_replica_is_eligible() {
     let mut cluster = stalled();
     let leader = cluster.log_on(ONE);
     let manager = Arc::clone(&cluster.running(ONE).unwrap().manager);
-    let delete = |offset| manager.delete_records(&[(Arc::clone(&leader), Offset(offset))]);
+    let delete = |offset| {
+        leader.commit_for_deletion(Offset(offset));
+        manager.delete_records(&[(Arc::clone(&leader), Offset(offset), leader.leader_epoch())])
+    };
     assert_eq!(leader.uncommitted_deletable_end(), Some(Offset(6)));
     assert!(delete(4)[0].is_err());
     assert!(!leader.prepare_deletion(Offset(1)) && !leader.prepare_deletion(Offset(7)));
@@ -76,4 +79,31 @@ fn retention_takes_uncommitted_records_only_when_they_have_expired() {
     cluster.pass(Duration::from_millis(200));
     check_twice(&mut cluster);
     assert_all_start_at(cluster, 6);
+}
+
+#[test]
+fn a_former_leader_without_room_for_its_tail_drops_it_once_the_log_is_deleted() {
+    let mut cluster = stalled();
+    cluster.log_on(ONE).log().flush().unwrap();
+    cluster.lose_cache(ONE);
+    cluster.set_disk(TWO, false);
+    cluster.set_disk(THREE, false);
+    cluster.fence_all();
+    cluster.start_and_wait(TWO);
+    cluster.recover(ONE);
+    cluster.node(ONE).unwrap().disk.refuse_files(".doubtful");
+    cluster.start_and_wait(ONE);
+    let end = |cluster: &Simulation| cluster.log_on(ONE).reader().log_end_offset();
+    assert_eq!(end(&cluster), Offset(6));
+
+    let id = cluster.metadata.partition().leader;
+    let leader = cluster.log_on(id);
+    let all = [(Arc::clone(&leader), Offset(-1), leader.leader_epoch())];
+    let deleted = cluster.running(id).unwrap().manager.delete_records(&all);
+    assert_eq!(*deleted[0].as_ref().unwrap(), Offset(1));
+    for _ in 0..20 {
+        cluster.round();
+    }
+    assert_eq!(end(&cluster), Offset(1));
+    assert_eq!(cluster.log_on(ONE).reader().size(), 0);
 }
