@@ -640,25 +640,74 @@ async fn mistakes_of_operators_are_named() {
     );
 }
 
-#[tokio::test]
-async fn a_broker_with_topics_that_the_user_cannot_see_is_neither_drained_nor_demoted() {
-    let broker = TestBroker::start_with(&[
+/// Its only user is anonymous, and may do whatever no ACL is about.
+async fn broker_with_acls() -> TestBroker {
+    TestBroker::start_with(&[
         (
             "authorizer.class.name",
             "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         ),
         ("allow.everyone.if.no.acl.found", "true"),
     ])
-    .await;
+    .await
+}
+
+#[tokio::test]
+async fn commands_that_need_all_topics_refuse_if_one_is_hidden() {
+    let broker = broker_with_acls().await;
     let shell = Shell::new(&broker);
     shell.ok("echo v | ottla produce hidden").await;
+    shell.ok("ottla cluster rebalance").await;
     shell
         .ok("ottla acl add --principal alice --operation all --topic hidden")
         .await;
-    for command in ["drain", "demote"] {
-        let line = format!("ottla cluster {command} 1 --execute");
-        shell.fails(&line, 1, "you may not describe 1 topic").await;
+    for command in [
+        "cluster drain 1 --execute",
+        "cluster demote 1 --execute",
+        "cluster decommission 2 --execute",
+        "cluster unregister 2",
+        "cluster replicate --execute",
+        "cluster rebalance --execute",
+        "transaction list --hanging",
+    ] {
+        let line = format!("ottla {command}");
+        shell
+            .fails(&line, 1, "all topics, but the ACLs hide hidden")
+            .await;
     }
+}
+
+#[tokio::test]
+async fn a_transaction_that_the_user_cannot_see_is_not_taken_for_a_hanging_one() {
+    let broker = broker_with_acls().await;
+    let shell = Shell::new(&broker);
+    shell.ok("ottla topic create t -p 1").await;
+    let client = broker.client().await;
+    let mut producer = TransactionalProducer::begin(client, "till", Version::V2, TIMEOUT_MS).await;
+    assert_eq!(producer.write("t", 0, &["debit"]).await.0, 0);
+    let abort = format!("ottla transaction abort --hanging {}", producer.producer_id);
+    let others = "--principal alice --operation all --transactional-id";
+    let own = "--deny --principal ANONYMOUS --operation describe --transactional-id";
+    shell
+        .ok("ottla acl add --principal ANONYMOUS --operation all --transactional-id _")
+        .await;
+    for acl in [
+        format!("{others} '*'"),
+        format!("{others} ti --prefix"),
+        format!("{own} till"),
+    ] {
+        shell.ok(&format!("ottla acl add {acl}")).await;
+        for line in ["ottla transaction list --hanging", &abort] {
+            shell
+                .fails(line, 1, "Describe on all transactional ids")
+                .await;
+        }
+        let filter = acl.replace("--deny ", "");
+        shell.ok(&format!("ottla acl remove {filter}")).await;
+    }
+    shell.fails(&abort, 1, "no hanging transaction").await;
+    assert_eq!(producer.end(true).await, 0);
+    assert_eq!(shell.ok("ottla consume t").await, "debit\n");
 }
 
 #[tokio::test]

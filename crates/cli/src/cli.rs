@@ -59,6 +59,7 @@ mod timestamp_unit;
 mod topic;
 mod transaction;
 mod user;
+mod visibility;
 
 /// A Kafka-compatible broker in a single binary
 #[derive(Debug, Parser)]

@@ -9,6 +9,7 @@
 //! | Which commands does `ottla-broker` run? | `cli/node_command.rs` |
 //! | What understands the command lines of other tools? | `cli/habits.rs`; `cli/stand_in.rs` acts as Kafka's tools in the drop-in image |
 //! | Where do the commands of `ottla cluster` put a replica? | `planner.rs` in `ottla-metadata`; `cli/cluster/reassignment.rs` asks it, and carries the plan out |
+//! | How does a command know that ACLs hide nothing from it? | `cli/visibility.rs` |
 //! | When may a voter be retired? | `Voters::without` in `cli/cluster/voters.rs` |
 
 #[doc(hidden)]

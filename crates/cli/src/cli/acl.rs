@@ -25,7 +25,7 @@ const ALLOW: i8 = 3;
 /// `PatternType`: in a filter, `MATCH` selects all patterns that apply to a name.
 const MATCH: i8 = 2;
 const LITERAL: i8 = 3;
-const PREFIXED: i8 = 4;
+pub(super) const PREFIXED: i8 = 4;
 /// Names of `ResourceType`, from code 2 on.
 const RESOURCES: [&str; 6] = [
     "topic",
@@ -233,8 +233,21 @@ async fn list(client: &Client, rule: &RuleArgs, json: bool) -> Result<Exit, Comm
     print(found, json)
 }
 
+/// All ACLs for one type of resource, or for [`ANY`].
+pub(super) async fn of_type(client: &Client, kind: i8) -> Result<Vec<AclCreation>, ClientError> {
+    let request = DescribeAclsRequest::default()
+        .with_resource_type_filter(kind)
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(ANY)
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(ANY)
+        .with_permission_type(ANY);
+    describe(client, &request).await
+}
+
 /// The ACLs that match a filter.
-pub(super) async fn describe(
+async fn describe(
     client: &Client,
     request: &DescribeAclsRequest,
 ) -> Result<Vec<AclCreation>, ClientError> {

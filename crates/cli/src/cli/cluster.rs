@@ -3,8 +3,10 @@
 use clap::Subcommand;
 
 use super::configs::ChangeArgs;
-use super::connect::{self, Common};
+use super::connect::{self, CommandError, Common};
 use super::exit::Exit;
+use super::visibility;
+use crate::client::Client;
 use crate::cluster_health::listed;
 use reassignment::MoveArgs;
 use replicate::Wanted;
@@ -151,6 +153,26 @@ pub(super) enum ClusterCommand {
     },
 }
 
+impl ClusterCommand {
+    /// Whether it decides by the replicas of all topics, so that a hidden one would be left behind.
+    fn needs_all_topics(&self) -> bool {
+        match self {
+            Self::Rebalance { topics, how, .. } => topics.is_empty() && !how.cancel,
+            Self::Replicate { how, .. } | Self::Retire { how, .. } | Self::Drain { how, .. } => {
+                !how.cancel
+            }
+            Self::Demote { cancel, .. } => !cancel,
+            Self::Unregister { .. } => true,
+            Self::Status { .. }
+            | Self::Events { .. }
+            | Self::Clients { .. }
+            | Self::Scrub { .. }
+            | Self::Config { .. }
+            | Self::GiveUpDisk { .. } => false,
+        }
+    }
+}
+
 /// Runs the subcommand.
 pub(super) fn run(command: &ClusterCommand) -> Exit {
     let (ClusterCommand::Status { common }
@@ -165,8 +187,20 @@ pub(super) fn run(command: &ClusterCommand) -> Exit {
     | ClusterCommand::Demote { common, .. }
     | ClusterCommand::GiveUpDisk { common, .. }
     | ClusterCommand::Unregister { common, .. }) = command;
-    let json = common.json;
-    connect::run(&common.connect, async |client| match command {
+    connect::run(&common.connect, async |client| {
+        if command.needs_all_topics() {
+            visibility::require_all_topics(&client).await?;
+        }
+        run_with(client, command, common.json).await
+    })
+}
+
+async fn run_with(
+    client: Client,
+    command: &ClusterCommand,
+    json: bool,
+) -> Result<Exit, CommandError> {
+    match command {
         ClusterCommand::Status { .. } => status::run(&client, json).await,
         ClusterCommand::Events { .. } => events::run(&client, json).await,
         ClusterCommand::Clients { topic, .. } => {
@@ -200,5 +234,5 @@ pub(super) fn run(command: &ClusterCommand) -> Exit {
         ClusterCommand::Unregister { broker, .. } => {
             retire::unregister(&client, *broker, json).await
         }
-    })
+    }
 }

@@ -142,20 +142,25 @@ async fn list(client: &Client, all: bool, json: bool) -> Result<(), CommandError
         ]);
     }
     table.print()?;
-    let topics = client
-        .metadata(Some(&[TRANSACTIONS_TOPIC.to_owned()]), false)
-        .await?
-        .topics;
-    if topics
-        .iter()
-        .flat_map(|it| &it.partitions)
-        .any(|it| it.leader_id.0 < 0)
-    {
-        connect::notice(&format!(
-            "transactions may be missing: partitions of {TRANSACTIONS_TOPIC} have no leader"
-        ));
-    }
+    coordinators(client).await?;
     Ok(())
+}
+
+/// The leader and its epoch for each partition of the transaction log that the user sees. Fails if one has no leader.
+async fn coordinators(client: &Client) -> Result<BTreeMap<i32, (i32, i32)>, ClientError> {
+    let names = [TRANSACTIONS_TOPIC.to_owned()];
+    let topics = client.metadata(Some(&names), false).await?.topics;
+    let mut leaders = BTreeMap::new();
+    for one in topics.iter().flat_map(|topic| &topic.partitions) {
+        if one.leader_id.0 < 0 {
+            return Err(ClientError::NotAvailable(format!(
+                "transactions may be missing: {TRANSACTIONS_TOPIC}-{} has no leader",
+                one.partition_index
+            )));
+        }
+        leaders.insert(one.partition_index, (one.leader_id.0, one.leader_epoch));
+    }
+    Ok(leaders)
 }
 
 fn time(ms: i64) -> Option<String> {
@@ -196,8 +201,12 @@ async fn abort(client: &Client, id: &str, json: bool) -> Result<(), CommandError
         }
     }
     // The producer may have been faster.
-    let last = transactions(client, true).await?.remove(id);
-    if last.is_some_and(|(_, state)| state.transaction_state.ends_with("Commit")) {
+    let Some((_, last)) = transactions(client, true).await?.remove(id) else {
+        return Err(CommandError::Failed(format!(
+            "no coordinator answers for {what}, so its transaction may not be aborted"
+        )));
+    };
+    if last.transaction_state.ends_with("Commit") {
         let what = format!("{what} has committed its transaction in the meantime");
         return Err(CommandError::Failed(what));
     }

@@ -2,16 +2,14 @@
 //! of replicas. A dynamic config remembers them, so that a rebalance and new topics leave them there.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use ottla_protocol::ids::TopicPartition;
 use serde_json::json;
-use tokio::time::timeout;
 
 use super::demoted_brokers::demoted;
 use super::layout::{Layout, Placed};
+use super::listed;
 use super::reassignment::only_shown;
-use super::{disks, listed};
 use crate::cli::configs::{self, BROKER};
 use crate::cli::connect::CommandError;
 use crate::cli::exit::Exit;
@@ -20,9 +18,6 @@ use crate::client::{Client, Move, PATIENCE};
 use crate::config::healing::DEMOTED_BROKERS;
 use crate::planner::{self, Broker, Partition, Scope};
 use crate::telemetry::events::words::{counted, first_of};
-
-/// How long a broker may take to list its replicas.
-const DIRS_LIMIT: Duration = Duration::from_secs(2);
 
 /// A partition, and the brokers that it has after its running move.
 type Current<'a> = (&'a TopicPartition, &'a Placed, &'a [i32]);
@@ -43,16 +38,6 @@ pub(super) async fn run(
         all.retain(|id| !brokers.contains(id));
     } else {
         all.extend(brokers);
-        for id in brokers.iter().filter(|id| layout.is_running(**id)) {
-            // A broker with a hanging disk is a good reason for a demotion.
-            let dirs = timeout(DIRS_LIMIT, disks::of_broker(client, *id)).await;
-            let dirs = dirs.ok().and_then(Result::ok).unwrap_or_default();
-            if let Some(reason) = disks::hidden_topics(client, &layout, dirs.iter()).await? {
-                return Err(CommandError::Failed(format!(
-                    "cannot demote broker {id}: {reason}"
-                )));
-            }
-        }
         if layout.brokers.iter().all(|it| all.contains(&it.id)) {
             return Err(CommandError::Failed(
                 "no running broker would be left to lead".to_owned(),

@@ -1,8 +1,7 @@
 //! The data directories of the running brokers, with the replicas in them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use ottla_protocol::ResponseError;
 use ottla_protocol::declared::describe_log_dirs::DescribeLogDirsResult;
 use ottla_protocol::ids::TopicPartition;
 use ottla_protocol::messages::alter_replica_log_dirs_request::{
@@ -14,7 +13,6 @@ use super::layout::{self, Layout};
 use crate::client::configs::text;
 use crate::client::{Client, ClientError, check, topic_name, topic_partition};
 use crate::planner::{Disk, MAX_FILL};
-use crate::telemetry::events::words::counted;
 
 /// The directories that work, by broker.
 pub(super) type Disks = BTreeMap<i32, Vec<Directory>>;
@@ -43,29 +41,6 @@ pub(super) async fn of_broker(client: &Client, broker: i32) -> Result<Vec<Direct
     let described = layout::log_dirs(client, broker, true).await?;
     let online = described.into_iter().filter(|dir| dir.error_code == 0);
     Ok(online.map(Directory::of).collect())
-}
-
-/// A sentence if some of these directories have topics that the user's ACLs hide, so that `layout` lacks them.
-pub(super) async fn hidden_topics<'a>(
-    client: &Client,
-    layout: &Layout,
-    dirs: impl Iterator<Item = &'a Directory>,
-) -> Result<Option<String>, ClientError> {
-    let replicas = dirs.flat_map(|dir| dir.replicas.keys());
-    let unknown = replicas.filter(|it| !layout.partitions.contains_key(it));
-    let names = Vec::from_iter(BTreeSet::from_iter(unknown.map(|it| it.topic.clone())));
-    if names.is_empty() {
-        return Ok(None);
-    }
-    let topics = client.metadata(Some(&names), false).await?.topics;
-    let denied = ResponseError::TopicAuthorizationFailed.code();
-    let count = topics.iter().filter(|it| it.error_code == denied).count();
-    Ok((count > 0).then(|| {
-        format!(
-            "you may not describe {} with replicas there",
-            counted(count, "topic")
-        )
-    }))
 }
 
 /// The index of the directory in which a replica is, or is about to be.

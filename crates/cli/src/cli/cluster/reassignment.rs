@@ -159,19 +159,6 @@ impl Plan {
         moves.retain(|one| layout.partitions.contains_key(&one.partition));
         check_names(&layout, goal.topics(), goal.drained())?;
         let disks = disks::of_all(client, &layout).await?;
-        for (id, dirs) in &disks {
-            match disks::hidden_topics(client, &layout, dirs.iter()).await? {
-                Some(reason) if goal.drained().contains(id) => {
-                    return Err(CommandError::Failed(format!(
-                        "cannot drain broker {id}: {reason}"
-                    )));
-                }
-                Some(reason) => {
-                    eprintln!("The plan for broker {id} is incomplete, because {reason}.")
-                }
-                None => {}
-            }
-        }
         let mut sizes = BTreeMap::new();
         for (partition, bytes) in disks.values().flatten().flat_map(|dir| &dir.replicas) {
             let largest: &mut u64 = sizes.entry(partition.clone()).or_default();

@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
+use ottla_protocol::messages::CreateAclsRequest;
 use ottla_protocol::messages::create_acls_request::AclCreation;
-use ottla_protocol::messages::{CreateAclsRequest, DescribeAclsRequest};
 
 use super::selection::at_source;
 use crate::cli::acl::{self, ANY, DENY};
@@ -15,15 +15,7 @@ const CLUSTER: i8 = 4;
 const PER_REQUEST: usize = 500;
 
 pub(super) async fn all(client: &Client) -> Result<Vec<AclCreation>, ClientError> {
-    let request = DescribeAclsRequest::default()
-        .with_resource_type_filter(ANY)
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
-        .with_principal_filter(None)
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
-    acl::describe(client, &request).await
+    acl::of_type(client, ANY).await
 }
 
 /// How many ACLs that `start --acls` would copy are not here. 0 if the source does not tell its ACLs.

@@ -16,6 +16,7 @@ use ottla_tiering::record::{MetadataRecord, TOPIC};
 use crate::cli::connect::{self, CommandError, ConnectArgs};
 use crate::cli::exit::Exit;
 use crate::cli::topic::TIMEOUT_MS;
+use crate::cli::visibility;
 use crate::client::consumer::{Consumer, Position};
 use crate::client::{
     Client, ClientError, OffsetSpec, PATIENCE, Retry, check, is_unknown, topic_partition,
@@ -55,9 +56,10 @@ impl MetadataTopic<'_> {
         answer.ok_or(exit)
     }
 
-    /// The partitions of all topics that the user may see.
+    /// The partitions of all topics.
     pub(super) fn partitions(&self) -> Result<HashSet<PartitionId>, Exit> {
         self.ask(async |client| {
+            visibility::require_all_topics(client).await?;
             let mut all = HashSet::new();
             for topic in client.metadata(None, false).await?.topics {
                 all.extend(topic.partitions.iter().map(|one| PartitionId {

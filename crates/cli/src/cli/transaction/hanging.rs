@@ -12,18 +12,33 @@ use ottla_protocol::messages::describe_transactions_response::TransactionState;
 use ottla_protocol::messages::{BrokerId, DescribeProducersRequest};
 use serde_json::json;
 
-use super::{time, transactions};
+use super::{coordinators, time, transactions};
 use crate::cli::connect::CommandError;
 use crate::cli::table::Table;
+use crate::cli::visibility;
 use crate::client::{Client, ClientError, PATIENCE, Retry, check, topic_partition};
-use crate::metadata::topic_name::TRANSACTIONS_TOPIC;
 use crate::mirror::batches::is_mirrored;
+use crate::telemetry::events::words::counted;
 
 /// The leader and the producer's state, by partition, producer id and first offset.
 type Open = BTreeMap<(TopicPartition, i64, i64), (BrokerId, ProducerState)>;
 
 pub(super) async fn list(client: &Client, json: bool) -> Result<(), CommandError> {
-    print(&find(client).await?, json)
+    print(&find(client).await?, json)?;
+    require_leaders(client).await
+}
+
+/// Fails if transactions may hang in a partition that could not be asked.
+async fn require_leaders(client: &Client) -> Result<(), CommandError> {
+    let topics = client.metadata(None, false).await?.topics;
+    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    match partitions.filter(|it| it.leader_id.0 < 0).count() {
+        0 => Ok(()),
+        count => Err(CommandError::Failed(format!(
+            "more transactions may hang in {} without a leader",
+            counted(count, "partition")
+        ))),
+    }
 }
 
 /// Writes abort markers, as a coordinator would.
@@ -31,6 +46,7 @@ pub(super) async fn abort(client: &Client, producer: i64, json: bool) -> Result<
     let mut hanging = find(client).await?;
     hanging.retain(|(_, id, _), _| *id == producer);
     if hanging.is_empty() {
+        require_leaders(client).await?;
         return Err(CommandError::Failed(format!(
             "producer {producer} has no hanging transaction; `ottla transaction list --hanging` shows them"
         )));
@@ -57,11 +73,14 @@ pub(super) async fn abort(client: &Client, producer: i64, json: bool) -> Result<
             }
         }
     }
-    print(&hanging, json)
+    print(&hanging, json)?;
+    require_leaders(client).await
 }
 
 /// A transaction that was open in a partition both before and after the coordinators were asked must be known to them.
-async fn find(client: &Client) -> Result<Open, ClientError> {
+async fn find(client: &Client) -> Result<Open, CommandError> {
+    visibility::require_all_transactions(client).await?;
+    visibility::require_all_topics(client).await?;
     let retry = Retry::within(PATIENCE);
     let before = retry.run(async || open_in_partitions(client).await).await?;
     let known = retry
@@ -90,19 +109,9 @@ async fn find(client: &Client) -> Result<Open, ClientError> {
 async fn known_to_coordinators(
     client: &Client,
 ) -> Result<BTreeMap<i64, TransactionState>, ClientError> {
-    let coordinators = async || {
-        let topics = client
-            .metadata(Some(&[TRANSACTIONS_TOPIC.to_owned()]), false)
-            .await?
-            .topics;
-        let partitions = topics.into_iter().flat_map(|topic| topic.partitions);
-        let leaders =
-            partitions.map(|one| (one.partition_index, (one.leader_id.0, one.leader_epoch)));
-        Ok::<_, ClientError>(leaders.collect::<BTreeMap<_, _>>())
-    };
-    let before = coordinators().await?;
+    let before = coordinators(client).await?;
     let listed = transactions(client, false).await?.into_values();
-    if coordinators().await? != before {
+    if coordinators(client).await? != before {
         let what = "the transaction coordinators are moving between brokers";
         return Err(ClientError::NotAvailable(what.to_owned()));
     }
@@ -117,13 +126,6 @@ async fn open_in_partitions(client: &Client) -> Result<Open, ClientError> {
         let name = topic.name.unwrap_or_default();
         for one in &topic.partitions {
             if one.leader_id.0 < 0 {
-                // Without it, the transactions of its coordinator would all look as if they were hanging.
-                if &*name.0 == TRANSACTIONS_TOPIC {
-                    let partition = topic_partition(&name, one.partition_index);
-                    return Err(ClientError::NotAvailable(format!(
-                        "{partition} has no leader"
-                    )));
-                }
                 continue;
             }
             let topics = &mut requests.entry(one.leader_id).or_default().topics;

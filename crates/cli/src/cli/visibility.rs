@@ -1,0 +1,145 @@
+//! Makes sure that ACLs hide nothing from a command that concludes something from what a list lacks.
+//!
+//! A broker silently leaves out of a list what the user may not describe. But a request for one name says so, whether or
+//! not the name exists. Names that match the same ACL patterns get the same answer, so a few names stand for all.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_protocol::ResponseError;
+use ottla_protocol::messages::{DescribeTransactionsRequest, TransactionalId};
+
+use super::acl::{self, PREFIXED};
+use super::configs::text;
+use super::connect::CommandError;
+use super::topic::name_of;
+use crate::client::{Client, ClientError};
+use crate::metadata::topic_name;
+use crate::security::ResourceType;
+use crate::telemetry::problem::named;
+
+/// What a name can continue with.
+const CHARACTERS: &str = "_-0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.";
+
+/// Fails unless the user may describe every topic.
+pub(super) async fn require_all_topics(client: &Client) -> Result<(), CommandError> {
+    let mut probes = read_probes(client, ResourceType::Topic, "topics").await?;
+    probes.retain(|name, _| topic_name::validate(name).is_ok());
+    if probes.is_empty() {
+        return Ok(());
+    }
+    let names = Vec::from_iter(probes.keys().cloned());
+    let topics = client.metadata(Some(&names), false).await?.topics;
+    let denied = ResponseError::TopicAuthorizationFailed.code();
+    let hidden = topics.iter().filter(|it| it.error_code == denied);
+    refuse("topics", &probes, hidden.map(name_of).min())
+}
+
+/// Fails unless the user may describe every transactional id.
+pub(super) async fn require_all_transactions(client: &Client) -> Result<(), CommandError> {
+    let what = "transactional ids";
+    let probes = read_probes(client, ResourceType::TransactionalId, what).await?;
+    if probes.is_empty() {
+        return Ok(());
+    }
+    let ids = probes.keys().map(|id| TransactionalId(text(id)));
+    let request = DescribeTransactionsRequest::default().with_transactional_ids(ids.collect());
+    let response = client.any().await?.call(&request, 0).await?;
+    let denied = ResponseError::TransactionalIdAuthorizationFailed.code();
+    let states = response.transaction_states.iter();
+    let hidden = states.filter(|it| it.error_code == denied);
+    let hidden = hidden.map(|it| it.transactional_id.to_string());
+    refuse(what, &probes, hidden.min())
+}
+
+/// Names to ask for, each with the names that it stands for, in words.
+type Probes = BTreeMap<String, String>;
+
+fn refuse(what: &str, probes: &Probes, hidden: Option<String>) -> Result<(), CommandError> {
+    hidden.map_or(Ok(()), |name| {
+        let which = probes.get(&name).unwrap_or(&name);
+        Err(CommandError::Failed(format!(
+            "this command needs Describe on all {what}, but the ACLs hide {which} from this user"
+        )))
+    })
+}
+
+/// There are none if the cluster has no authorizer.
+async fn read_probes(
+    client: &Client,
+    kind: ResourceType,
+    what: &str,
+) -> Result<Probes, CommandError> {
+    let acls = match acl::of_type(client, kind as i8).await {
+        Ok(acls) => acls,
+        Err(error) => return without_acls(error, what),
+    };
+    let mut literals = BTreeSet::new();
+    let mut prefixes = BTreeSet::new();
+    for acl in &acls {
+        if acl.resource_pattern_type == PREFIXED {
+            prefixes.insert(&*acl.resource_name);
+        } else if &*acl.resource_name != "*" {
+            literals.insert(&*acl.resource_name);
+        }
+    }
+    Ok(probes(&literals, &prefixes))
+}
+
+fn without_acls(error: ClientError, what: &str) -> Result<Probes, CommandError> {
+    match error.code() {
+        Some(ResponseError::SecurityDisabled) => Ok(Probes::new()),
+        Some(ResponseError::ClusterAuthorizationFailed) => Err(CommandError::Failed(format!(
+            "this command needs Describe on the cluster, to check that no ACL hides {what}: {error}"
+        ))),
+        _ => Err(error.into()),
+    }
+}
+
+/// One name for each combination of these patterns that a name can match.
+fn probes(literals: &BTreeSet<&str>, prefixes: &BTreeSet<&str>) -> Probes {
+    let patterns = literals | prefixes;
+    let begins_pattern = |name: &str| {
+        let next = patterns.range(name..).next();
+        next.is_some_and(|it| it.starts_with(name))
+    };
+    let mut probes = Probes::from_iter(patterns.iter().map(|it| (it.to_string(), named(it))));
+    for prefix in prefixes.iter().chain(&[""]) {
+        let mut longer = CHARACTERS.chars().map(|next| format!("{prefix}{next}"));
+        let which = if prefix.is_empty() {
+            "those without an ACL of their own".to_owned()
+        } else {
+            format!("those with the prefix {}", named(prefix))
+        };
+        probes.extend(longer.find(|it| !begins_pattern(it)).map(|it| (it, which)));
+    }
+    probes
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::testing::{Random, seeds};
+
+    use super::*;
+
+    #[test]
+    fn each_name_matches_the_same_patterns_as_some_probe() {
+        for seed in seeds(200) {
+            let mut random = Random(seed);
+            let names = Vec::from_iter((0..30).map(|_| {
+                let length = 1 + random.index(4);
+                String::from_iter((0..length).map(|_| random.one_of(&['_', '-', 'a'])))
+            }));
+            let literals = BTreeSet::from_iter(names[..3].iter().map(String::as_str));
+            let prefixes = BTreeSet::from_iter(names[3..6].iter().map(String::as_str));
+            let matched = |name: &str| {
+                let begun = prefixes.iter().filter(|it| name.starts_with(**it));
+                (literals.get(name).copied(), Vec::from_iter(begun))
+            };
+            let probes = probes(&literals, &prefixes);
+            for name in &names {
+                let is_covered = probes.keys().any(|it| matched(it) == matched(name));
+                assert!(is_covered, "seed {seed}: {name}");
+            }
+        }
+    }
+}
