@@ -744,3 +744,28 @@ async fn a_commit_beyond_the_end_is_not_passed_off_as_no_lag() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_file_on_the_command_line_outranks_the_environment() {
+    let production = TestBroker::start().await;
+    let staging = TestBroker::start().await;
+    let shell = Shell::new(&production);
+    let address = staging.addr();
+    shell
+        .ok(&format!(
+            "ottla topic create t; ottla topic create t -b {address}
+            echo bootstrap.servers={address} > staging; echo client.id=me > login
+            ottla topic delete t --command-config staging"
+        ))
+        .await;
+    assert!(staging.metadata().topics.by_name("t").is_none());
+    for line in [
+        "ottla topic describe t --command-config login",
+        "export OTTLA_COMMAND_CONFIG=staging; ottla topic describe t",
+    ] {
+        shell.ok(line).await;
+    }
+    let line = "echo schema.registry.url=ftp://staging > registry; export OTTLA_SCHEMA_REGISTRY=http://127.0.0.1:1
+        ottla schema list --command-config registry";
+    shell.fails(line, 78, "must look like").await;
+}

@@ -31,8 +31,9 @@ const CONFIG_VARIABLE: &str = "OTTLA_COMMAND_CONFIG";
 /// How to reach a cluster.
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct ConnectArgs {
-    /// Comma-separated bootstrap brokers, as HOST:PORT or PLAINTEXT://HOST:PORT. Defaults to $OTTLA_BOOTSTRAP_SERVER,
-    /// then localhost:9092. Inside a container, defaults to that container's node
+    /// Comma-separated bootstrap brokers, as HOST:PORT or PLAINTEXT://HOST:PORT. Defaults to bootstrap.servers in the
+    /// --command-config file, then $OTTLA_BOOTSTRAP_SERVER, then localhost:9092. Inside a container, defaults to that
+    /// container's node
     #[arg(short = 'b', long, aliases = ["brokers", "broker-list", "bootstrap-servers"], value_name = "HOST:PORT", value_parser = addresses, help_heading = HEADING)]
     bootstrap_server: Vec<Addresses>,
     /// Kafka client properties file with security.protocol, sasl.* and ssl.* settings. Defaults to
@@ -236,6 +237,17 @@ pub(super) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|text| !text.is_empty())
 }
 
+/// As [`variable`], unless the file that the command line names sets one of `keys`: an option outranks the environment.
+pub(super) fn variable_unless_set(
+    name: &str,
+    file: Option<&Path>,
+    keys: &[&str],
+) -> Option<String> {
+    // A file that cannot be read is reported when the connection is configured.
+    let is_set = |path| read(path).is_ok_and(|bytes| ClientConfig::file_sets_any(&bytes, keys));
+    variable(name).filter(|_| !file.is_some_and(is_set))
+}
+
 /// The file of `--command-config`, or its default.
 pub(super) fn config_file(named: Option<&Path>) -> Option<PathBuf> {
     named
@@ -246,7 +258,10 @@ pub(super) fn config_file(named: Option<&Path>) -> Option<PathBuf> {
 fn config(args: &ConnectArgs) -> Result<ClientConfig, CommandError> {
     let lists = args.bootstrap_server.iter();
     let mut given: Vec<_> = lists.flat_map(|list| list.0.clone()).collect();
-    if let Some(text) = variable(SERVER_VARIABLE).filter(|_| given.is_empty()) {
+    let keys = ["bootstrap.servers", "metadata.broker.list"];
+    if given.is_empty()
+        && let Some(text) = variable_unless_set(SERVER_VARIABLE, args.command_config(), &keys)
+    {
         let failed = |error| CommandError::Config(format!("{SERVER_VARIABLE}: {error}"));
         given = addresses(&text).map_err(failed)?.0;
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use clap::Args;
 
-use super::connect::{CommandError, config_file, variable};
+use super::connect::{CommandError, config_file, variable_unless_set};
 use super::load::read;
 use super::surroundings;
 use crate::client::schema_decoder::SchemaSource;
@@ -17,8 +17,8 @@ const URL_VARIABLE: &str = "OTTLA_SCHEMA_REGISTRY";
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct RegistryArgs {
-    /// Comma-separated schema registry URLs. Defaults to $OTTLA_SCHEMA_REGISTRY, then schema.registry.url in the
-    /// --command-config file, then localhost:8081
+    /// Comma-separated schema registry URLs. Defaults to schema.registry.url in the --command-config file, then
+    /// $OTTLA_SCHEMA_REGISTRY, then localhost:8081
     #[arg(short = 'r', long, value_name = "URL", help_heading = "Connection")]
     pub(super) schema_registry: Option<String>,
 }
@@ -42,7 +42,7 @@ impl RegistryArgs {
         let urls = self
             .schema_registry
             .clone()
-            .or_else(|| variable(URL_VARIABLE));
+            .or_else(|| variable_unless_set(URL_VARIABLE, file, &["schema.registry.url"]));
         client(urls.as_deref(), config_file(file).as_deref())
     }
 }

@@ -117,6 +117,13 @@ impl ClientConfig {
         }
     }
 
+    /// Whether the content of a properties file gives a value to one of `keys`.
+    pub fn file_sets_any(file: &[u8], keys: &[&str]) -> bool {
+        let entries = properties::parse(&librdkafka::escaped(file)).unwrap_or_default();
+        let mut set = entries.iter().filter(|it| !it.value.trim().is_empty());
+        set.any(|it| keys.contains(&&*it.key))
+    }
+
     /// What the user should know about the file: keys for TLS or SASL that its protocol does not use.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
