@@ -5,7 +5,7 @@ use clap::Args;
 use super::connect::{self, ConnectArgs};
 use super::escapes::unescape;
 use super::exit::Exit;
-use super::place::Place;
+use super::place::{self, Place};
 use super::registry::RegistryArgs;
 use format::{Format, Part};
 use reading::consume;
@@ -39,7 +39,7 @@ pub(super) struct ConsumeArgs {
     key: Option<String>,
     /// Start position: `beginning` or `earliest`, `end` or `latest`, an offset, -N for the last N records per
     /// partition, or a time: 2026-01-31T12:30:00Z (UTC), @MILLISECONDS since the epoch, or relative, such as -2h
-    #[arg(long, value_name = "PLACE", default_value = "beginning", allow_hyphen_values = true, value_parser = Place::parse)]
+    #[arg(long, value_name = "PLACE", default_value = "beginning", allow_hyphen_values = true, value_parser = place::parse)]
     from: Place,
     /// Like --from, but also accepts kcat and rpk timestamps: s@MILLISECONDS and @SECONDS
     #[arg(short, long, value_name = "PLACE", conflicts_with = "from", allow_hyphen_values = true, value_parser = foreign_place)]
@@ -58,7 +58,7 @@ pub(super) struct ConsumeArgs {
     quiet: bool,
     /// End position (exclusive), in the same formats as --from. With a time, stops before the first record at or after
     /// it. With --follow, waits until the position is reached
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = Place::parse)]
+    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = place::parse)]
     until: Option<Place>,
     /// Keep waiting for new records instead of exiting after the last one; implied by `--from end`. Topics and
     /// partitions created later are read from the beginning
@@ -145,9 +145,10 @@ fn foreign_place(text: &str) -> Result<Place, String> {
         |time: &str| time.len() == 10 && time.bytes().all(|byte| byte.is_ascii_digit());
     match text {
         "stored" => Err("--group NAME continues where a group has stopped".to_owned()),
-        _ if text.strip_prefix('@').is_some_and(is_seconds) => Place::parse(&format!("{text}000")),
-        _ if text.starts_with("s@") => Place::parse(&text[1..]),
-        _ => Place::parse(text)
+        _ if text.strip_prefix('@').is_some_and(is_seconds) => place::parse(&format!("{text}000")),
+        _ if text.starts_with("s@") => place::parse(&text[1..]),
+        _ if text.starts_with('@') => place::parse(text),
+        _ => place::parse(text)
             .map_err(|reason| format!("{reason}. The end of a range comes after --until")),
     }
 }

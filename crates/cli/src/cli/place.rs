@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_protocol::ids::{Offset, TopicPartition};
 
-use super::connect::{CommandError, notice};
+use super::connect::CommandError;
 use super::timestamp_unit::WrongUnit;
 pub(super) use crate::client::place::Place;
 use crate::client::{Client, OffsetQuery, OffsetSpec, Selection};
@@ -36,13 +36,16 @@ pub(super) enum Readers {
     Any,
 }
 
-/// Warn if the user has given a time that does not seem to be in milliseconds.
-pub(super) fn check_unit(place: Place) {
+/// A place on the command line. A number after `@` has to be a plausible time in milliseconds.
+pub(super) fn parse(text: &str) -> Result<Place, String> {
+    let place = Place::parse(text)?;
     if let Place::At(time) = place
+        && text.trim_start().starts_with('@')
         && let Some(unit) = WrongUnit::of(time)
     {
-        notice(&format!("warning: {}", unit.explain(time)));
+        return Err(format!("{}, or write a date", unit.explain(time)));
     }
+    Ok(place)
 }
 
 /// Find `place` in all partitions of `topics`. `committed` is for readers that wait for the end of transactions.

@@ -90,6 +90,9 @@ pub(super) struct ProduceArgs {
     /// With --json: ignore timestamps in the input and use the current time
     #[arg(long, requires = "json")]
     now: bool,
+    /// With --json: keep timestamps that do not look like milliseconds. Retention may delete such records at once
+    #[arg(long, requires = "json", conflicts_with = "now")]
+    force: bool,
     /// Compression codec; none by default. With --json, an oversized record is compressed with gzip or zstd if that
     /// makes it fit, unless you pass `none`
     #[arg(short = 'z', long, alias = "compression-codec", value_enum)]

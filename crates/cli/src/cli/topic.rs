@@ -20,7 +20,7 @@ use super::cluster::{demoted_brokers, is_drained, layout};
 use super::configs::{self, OF_TOPIC, TOPIC, key_and_value, text};
 use super::connect::{self, CommandError, Common};
 use super::exit::Exit;
-use super::place::Place;
+use super::place::{self, Place};
 use super::table::{Table, report};
 use crate::client::{
     Client, ClientError, Move, OffsetQuery, broker_ids, check, is_unknown, topic_name,
@@ -131,7 +131,7 @@ pub(super) enum TopicCommand {
         common: Common,
         /// Delete records before this position: `end` or `latest`, an offset, -N to keep the last N records per
         /// partition, or a time: 2026-01-31T12:30:00Z (UTC), @MILLISECONDS since the epoch, or relative, such as -7d
-        #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = Place::parse)]
+        #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = place::parse)]
         before: Place,
         /// Trim only this partition; repeatable
         #[arg(short, long = "partition", value_name = "INDEX")]

@@ -37,15 +37,32 @@ fn positions_have_the_names_that_kafka_gives_them() {
 }
 
 #[test]
-fn a_time_in_seconds_gets_one_warning() {
+fn a_time_in_the_wrong_unit_is_refused() {
     let broker = Broker::start();
-    let record = r#"{"value":"a","timestamp":1767225600}"#.repeat(2);
-    for line in ["produce t --json", "consume t --from @1767225600"] {
-        let (code, _, errors) = broker.run(&words(line), record.as_bytes());
-        let warnings = errors.matches("1767225600 is in the year 1970").count();
-        assert_eq!((code, warnings), (0, 1), "{errors}");
+    broker.ok("topic create t -p 1 -c retention.ms=-1", "");
+    broker.ok("produce t", "a\n");
+    for time in ["1767225600", "1767225600000000"] {
+        let records = format!(r#"[{{"value":"b"}},{{"value":"c","timestamp":{time}}}]"#);
+        for (line, expected) in [
+            ("produce t --json".to_owned(), 1),
+            (format!("consume t --from @{time}"), 2),
+            (format!("topic trim t --before @{time} --execute"), 2),
+            (format!("group reset-offsets g -t t --to @{time}"), 2),
+        ] {
+            let input = if expected == 1 { &records } else { "" };
+            let (code, _, errors) = broker.run(&words(&line), input.as_bytes());
+            assert!(
+                code == expected && errors.contains("timestamps are in milliseconds"),
+                "{line}: {errors}"
+            );
+        }
     }
-    broker.output(&words("produce t --json --now"), record.as_bytes());
+    let (code, _, errors) = broker.run(&words("topic trim t --before 2200-01-01 --execute"), b"");
+    assert!(code == 78 && errors.contains("in the future"), "{errors}");
+    let record = r#"{"value":"d","timestamp":1767225600}"#;
+    broker.ok("produce t --json --force", record);
+    broker.ok("produce t --json --now", record);
+    assert_eq!(broker.ok("consume t", ""), "a\nd\nd\n");
 }
 
 #[test]

@@ -40,10 +40,6 @@ pub(super) async fn consume(client: &Client, args: &ConsumeArgs) -> Result<Exit,
     let now = SystemClock.now();
     // A time ago must not move while the command runs.
     let fixed = |place: Place| place.time(now).map_or(place, Place::At);
-    [args.offset, Some(args.from), args.until]
-        .into_iter()
-        .flatten()
-        .for_each(place::check_unit);
     let (from, until) = (
         fixed(args.offset.unwrap_or(args.from)),
         args.until.map(fixed),

@@ -25,7 +25,7 @@ use crate::client::{Client, GroupMember, Selection, check, group_id, topic_name,
 pub(in crate::cli) struct Target {
     /// Reset target: `beginning` or `earliest`, `end` or `latest`, an offset, -N for the last N records per partition,
     /// or a time: 2026-01-31T12:30:00Z (UTC), @MILLISECONDS since the epoch, or relative, such as -2h
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = Place::parse)]
+    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = place::parse)]
     to: Option<Place>,
     /// Shift the committed offsets forward by N or back by -N, clamped to the log's range. To skip one record, use
     /// --shift-by 1 with --topic TOPIC:PARTITION
@@ -153,7 +153,6 @@ pub(super) async fn reset(
         });
     }
     let to = target.to.unwrap_or(Place::End);
-    place::check_unit(to);
     let selection = wanted.selection();
     let located = place::locate_for(to, client, &selection, Readers::Unknown, &|_| true).await?;
     let mut table = Table::new(

@@ -24,8 +24,8 @@ pub(super) struct Format {
     null: Option<Vec<u8>>,
     placement: Placement,
     keeps_timestamps: bool,
-    /// Whether the user has been told of a timestamp in another unit, and of an array that became one record.
-    has_warned_of_unit: Cell<bool>,
+    checks_unit: bool,
+    /// Whether the user has been told of an array that became one record.
     has_warned_of_array: Cell<bool>,
     headers: Vec<(Vec<u8>, Vec<u8>)>,
     schemas: Schemas,
@@ -62,7 +62,7 @@ impl Format {
                 has_warned: Cell::new(false),
             },
             keeps_timestamps: !args.now,
-            has_warned_of_unit: Cell::new(false),
+            checks_unit: !args.now && !args.force,
             has_warned_of_array: Cell::new(false),
             headers: headers.collect::<Result<_, CommandError>>()?,
             schemas: args.schemas.fetch(topic, args.connect.command_config())?,
@@ -109,10 +109,12 @@ impl Format {
     ) -> Result<(), Stop> {
         let records = record_json::parse(document, Side::BOTH.map(|it| self.schemas.has(it)))
             .map_err(|fault| invalid_json(document, line, &fault))?;
+        records
+            .iter()
+            .try_for_each(|it| self.check_unit(it, line))?;
         for parsed in records {
             let timestamp = parsed.timestamp.filter(|_| self.keeps_timestamps);
             let timestamp = timestamp.unwrap_or(now);
-            self.check_unit(timestamp);
             let own = parsed.headers.iter();
             let own = own.map(|(key, value)| (key.as_slice(), value.as_deref()));
             let headers = self.headers.iter();
@@ -129,22 +131,18 @@ impl Format {
         Ok(())
     }
 
-    /// Warn once of a timestamp that does not seem to be in milliseconds.
-    fn check_unit(&self, timestamp: Timestamp) {
-        if let Some(unit) = WrongUnit::of(timestamp)
-            && !self.has_warned_of_unit.replace(true)
+    /// Refuse a timestamp that does not seem to be in milliseconds: retention would delete its record at once, or never.
+    fn check_unit(&self, record: &ParsedRecord, line: u64) -> Result<(), Stop> {
+        if self.checks_unit
+            && let Some(timestamp) = record.timestamp
+            && let Some(unit) = WrongUnit::of(timestamp)
         {
-            let consequence = match unit {
-                WrongUnit::Seconds => "retention may soon delete records",
-                WrongUnit::MicrosecondsOrLess => {
-                    "the topic may refuse records, or never delete them"
-                }
-            };
-            connect::notice(&format!(
-                "warning: {consequence}: {}, or use --now",
+            return Err(Stop::Input(format!(
+                "line {line}: {}. --now replaces the timestamps, and --force keeps them",
                 unit.explain(timestamp)
-            ));
+            )));
         }
+        Ok(())
     }
 
     /// Append the records that `text`, which is a line or ends at the delimiter, completes.

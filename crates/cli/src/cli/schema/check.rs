@@ -37,7 +37,7 @@ pub(in crate::cli) struct CheckArgs {
     #[arg(long)]
     key: bool,
     /// Start position, as in `ottla consume`. For example, -7d checks the last week of records
-    #[arg(long, value_name = "PLACE", default_value = "beginning", allow_hyphen_values = true, value_parser = Place::parse)]
+    #[arg(long, value_name = "PLACE", default_value = "beginning", allow_hyphen_values = true, value_parser = place::parse)]
     from: Place,
 }
 
@@ -76,7 +76,6 @@ async fn check(client: &Client, args: &CheckArgs) -> Result<Exit, CommandError> 
         writers: Decoder::new(Some(&registry)),
         tallies: BTreeMap::new(),
     };
-    place::check_unit(args.from);
     // Consumers get the records of open and aborted transactions too, unless they ask not to.
     let topics = Selection::of_topics(std::slice::from_ref(&args.topic));
     let located =

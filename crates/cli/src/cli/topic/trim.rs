@@ -22,9 +22,13 @@ use crate::cli::table::Table;
 use crate::client::{
     Client, ClientError, PATIENCE, Retry, Selection, check, topic_name, topic_partition,
 };
+use crate::clock::{Clock, SystemClock};
+use crate::telemetry::log::rfc3339;
 
 /// How long the followers may take. It is below the time for which the client waits.
 const TIMEOUT_MS: i32 = 25_000;
+/// How far a time may be ahead, because it comes from the clock of another machine.
+const CLOCK_TOLERANCE_MS: i64 = 60_000;
 
 pub(super) async fn run(
     client: &Client,
@@ -44,7 +48,14 @@ pub(super) async fn run(
     } else {
         Selection::of_partitions(named.collect())
     };
-    place::check_unit(before);
+    if let Place::At(time) = before
+        && time.0 > SystemClock.now().0 + CLOCK_TOLERANCE_MS
+    {
+        return Err(CommandError::Config(format!(
+            "--before is {}, which is in the future: check its unit and time zone, or write `end` for all records",
+            rfc3339(time)
+        )));
+    }
     let epochs = leader_epochs(client, topic).await?;
     let located = place::locate_for(before, client, &wanted, Readers::Any, &|_| true).await?;
     let is_unknown = |index: &&i32| !located.contains_key(&topic_partition(topic, **index));
