@@ -166,7 +166,7 @@ def the_topic_of_another_registry_opens_once_it_is_compacted(context: Context) -
     registry = Registry(broker.restart())
     code, answer = registry.call("GET", "/subjects")
     assert code in UNAVAILABLE and "cleanup.policy=compact" in answer["message"], answer
-    ottla(broker, "topic", "alter", "_schemas", "--config", "cleanup.policy=compact")
+    ottla(broker, "topic", "alter", "_schemas", "--config", "cleanup.policy=compact", "--yes")
     assert (registry.register("old", '"int"'), registry.register("old", '"long"')) == (41, 42)
 
 

@@ -769,3 +769,59 @@ async fn a_file_on_the_command_line_outranks_the_environment() {
         ottla schema list --command-config registry";
     shell.fails(line, 78, "must look like").await;
 }
+
+#[tokio::test]
+async fn a_config_that_deletes_records_says_how_many_and_needs_confirmation() {
+    let broker = TestBroker::start().await;
+    let shell = Shell::new(&broker);
+    shell
+        .ok(r#"ottla topic create recent empty -p 1; seq 100 | ottla produce recent
+            ottla topic create old -p 1 -c retention.ms=-1
+            ottla topic create table -p 1 -c cleanup.policy=compact
+            for topic in old table; do
+                echo '{"key":1,"value":1,"ts":5} {"key":2,"value":2,"ts":6} {"key":3,"value":3}' | ottla produce $topic --json
+            done"#)
+        .await;
+    let all = "about 100 of 100 records in topic recent";
+    for (change, loss) in [
+        ("topic alter recent -p 2 -c retention.ms=7", all),
+        ("topic alter recent -c retention.bytes=1", all),
+        (
+            "topic alter recent -c cleanup.policy=compact",
+            "up to 100 of 100",
+        ),
+        ("topic alter old -c retention.ms=7d", "about 2 of 3"),
+        (
+            "topic alter old --delete-config retention.ms",
+            "about 2 of 3",
+        ),
+        ("topic alter table -c cleanup.policy=delete", "about 2 of 3"),
+        ("cluster config --set log.retention.ms=7", all),
+        ("cluster config --broker 1 --set log.retention.bytes=1", all),
+    ] {
+        shell.fails(&format!("ottla {change}"), 1, loss).await;
+    }
+    let image = broker.metadata();
+    assert!(image.configs.topic("recent").is_empty());
+    assert_eq!(
+        image
+            .topics
+            .by_name("recent")
+            .map(|it| it.partition_count()),
+        Some(1)
+    );
+    for change in [
+        "topic alter recent -c retention.ms=1h -c retention.bytes=1MB",
+        "topic alter recent --delete-config retention.ms",
+        "topic alter empty -c retention.ms=7",
+        "topic alter table -c retention.ms=7",
+        "cluster config --set log.retention.ms=1d",
+        "topic alter recent -c retention.ms=7 --yes",
+    ] {
+        shell.ok(&format!("ottla {change}")).await;
+    }
+    assert_eq!(
+        broker.metadata().configs.topic("recent")["retention.ms"],
+        "7"
+    );
+}

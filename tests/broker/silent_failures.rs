@@ -519,7 +519,7 @@ async fn a_cleanup_policy_that_alter_configs_has_dropped_is_named_until_it_is_ba
     client.call(1, &request).await;
     assert!(is_named());
     broker
-        .ask("topic alter t --config cleanup.policy=compact", "")
+        .ask("topic alter t --config cleanup.policy=compact --yes", "")
         .unwrap();
     assert!(!is_named());
 }

@@ -45,7 +45,7 @@ def fill(source: Side) -> Transaction:
     """Makes all of `TOPICS`, and returns a transaction that is still open."""
     source.create("expired", 1, {"retention.ms": "-1"})
     source.write("expired", numbered("old", 7), timestamp=now_ms() - 2 * HOUR_MS)
-    source.ottla("topic", "alter", "expired", f"--config=retention.ms={HOUR_MS}")
+    source.ottla("topic", "alter", "expired", f"--config=retention.ms={HOUR_MS}", "--yes")
     fill_plain(source)
     fill_compacted(source)
     source.create("stamped", 1, {"message.timestamp.type": "LogAppendTime", "compression.type": "gzip"})

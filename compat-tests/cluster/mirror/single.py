@@ -419,7 +419,7 @@ def a_last_batch_that_was_cleaned_up_is_no_loss(context: Context) -> None:
     source, mirror = mirrored(context, "trimmed", "whole", "part", properties={"ottla.mirror.old.follow.log.start": "false"})
     compacted = {"whole": FIRST, "part": FIRST[-1:]}
     for topic in compacted:
-        source.ottla("topic", "alter", topic, *(f"--config={key}={value}" for key, value in kinds.COMPACTED.items()))
+        source.ottla("topic", "alter", topic, "--yes", *(f"--config={key}={value}" for key, value in kinds.COMPACTED.items()))
     for topic in compacted:
         kinds.check_configs(mirror, source, topic)
     mirror.broker.stop()

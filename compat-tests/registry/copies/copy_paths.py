@@ -146,7 +146,7 @@ class Round:
                                    "message.timestamp.before.max.ms=1000"), 2),
                    # Compaction must not remove records before they are compared.
                    "min.compaction.lag.ms=86400000"]
-        self.ottla("topic", "alter", self.topic, *(f"--config={it}" for it in configs))
+        self.ottla("topic", "alter", self.topic, "--yes", *(f"--config={it}" for it in configs))
         copy = f"{self.topic}-copy"
         self.restore_as(copy)
         self.is_copy(copy, records)

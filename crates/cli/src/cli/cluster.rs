@@ -71,6 +71,9 @@ pub(super) enum ClusterCommand {
         broker: Option<i32>,
         #[command(flatten)]
         change: ChangeArgs,
+        /// Apply a change of retention or cleanup policy even if it deletes existing records
+        #[arg(long)]
+        yes: bool,
     },
     /// Plan a reassignment that balances replicas, bytes and leaders across racks, brokers and disks. Apply it with
     /// --execute
@@ -207,9 +210,12 @@ async fn run_with(
             clients::run(&client, topic.as_deref(), json).await
         }
         ClusterCommand::Scrub { start, .. } => scrub::run(&client, *start, json).await,
-        ClusterCommand::Config { broker, change, .. } => {
-            config::run(&client, *broker, change, json).await
-        }
+        ClusterCommand::Config {
+            broker,
+            change,
+            yes,
+            ..
+        } => config::run(&client, *broker, change, *yes, json).await,
         ClusterCommand::Rebalance { topics, how, .. } => {
             rebalance::spread(&client, topics, how, json).await
         }

@@ -4,6 +4,7 @@ use clap::{CommandFactory, Parser};
 
 use super::client_command::ClientCommand;
 use super::exit::Exit;
+pub use super::retention_change::CONFIRMATION_ADVICE;
 use super::surroundings::{self, Invocation, Printed, RefusedRecord};
 
 /// For the fuzz target of the forms: the parser that [`run`] uses.

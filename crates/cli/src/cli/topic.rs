@@ -21,6 +21,7 @@ use super::configs::{self, OF_TOPIC, TOPIC, key_and_value, text};
 use super::connect::{self, CommandError, Common};
 use super::exit::Exit;
 use super::place::{self, Place};
+use super::retention_change::{Alteration, check_harmless};
 use super::table::{Table, report};
 use crate::client::{
     Client, ClientError, Move, OffsetQuery, broker_ids, check, is_unknown, topic_name,
@@ -122,6 +123,9 @@ pub(super) enum TopicCommand {
         /// Apply the change even if it breaks an internal topic and loses committed offsets or transactions
         #[arg(long)]
         force: bool,
+        /// Apply a change of retention or cleanup policy even if it deletes existing records
+        #[arg(long)]
+        yes: bool,
         /// Topic name
         topic: String,
     },
@@ -245,6 +249,7 @@ pub(super) fn run(command: TopicCommand) -> Exit {
             configs,
             deleted,
             force,
+            yes,
             topic,
         } => connect::run(&common.connect.forcing(force), async |client| {
             let is_same = partitions.is_none() && replication_factor.is_none();
@@ -254,13 +259,20 @@ pub(super) fn run(command: TopicCommand) -> Exit {
                         .to_owned(),
                 ));
             }
+            let changes = configs::changes(&configs, &deleted);
+            if !yes {
+                let alteration = Alteration {
+                    source: OF_TOPIC,
+                    changes: &changes,
+                };
+                check_harmless(&client, &*client.any().await?, &topic, alteration).await?;
+            }
             if let Some(count) = partitions {
                 add_partitions(&client, &topic, count).await?;
             }
             if let Some(factor) = replication_factor {
                 change_replicas(&client, &topic, usize::try_from(factor).unwrap_or(1)).await?;
             }
-            let changes = configs::changes(&configs, &deleted);
             if !changes.is_empty() {
                 configs::alter(&*client.any().await?, TOPIC, &[(topic.clone(), changes)]).await?;
             }

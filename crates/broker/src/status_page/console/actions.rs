@@ -4,6 +4,7 @@ use maud::Html;
 
 use super::action::{About, Action, Guard};
 use super::command_line::{CommandLine, joined};
+use super::digest::digest;
 use super::fields::Kind::{ConfigTable, Hidden, Line, Place, Required, Text};
 use super::fields::{Field, Values};
 use super::session::Session;
@@ -47,8 +48,8 @@ pub(super) const CREATE_TOPIC: Action = Action {
 pub(super) const CONFIGURE: Action = Action {
     title: "Edit configs",
     about: About::Topic,
-    explanation: "Leave a field empty for the default. Durations and sizes accept units, such as 7d or 1GiB. A shorter \
-                  retention deletes records.",
+    explanation: "Leave a field empty for the default. Durations and sizes accept units, such as 7d or 1GiB. A change \
+                  that deletes records asks for confirmation.",
     fields: &[
         Field("table", ConfigTable, "", ""),
         Field(
@@ -79,12 +80,15 @@ pub(super) const CONFIGURE: Action = Action {
             .iter()
             .map(|it| it.0)
             .filter(|key| now.iter().all(|it| it.0 != *key));
-        Ok(CommandLine::on("topic alter", form.get("topic"))
+        let line = CommandLine::on("topic alter", form.get("topic"))
             .options(
                 "config",
                 now.iter().filter(|it| !before.contains(it)).map(joined),
             )
-            .options("delete-config", removed))
+            .options("delete-config", removed);
+        // A confirmation is only for the change whose losses were shown.
+        let is_confirmed = form.get("confirmed") == digest(&line).to_string();
+        Ok(line.flag("yes", is_confirmed))
     },
     done: "Configs updated.",
     result: topic_url,

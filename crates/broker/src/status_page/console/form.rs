@@ -2,9 +2,11 @@
 
 use hyper::StatusCode;
 use maud::{Html, html};
+use ottla_cli::cli::for_console::CONFIRMATION_ADVICE;
 
 use super::action::{About, Action, Guard};
 use super::command_line::CommandLine;
+use super::digest::digest;
 use super::fields::{Field, Kind, Values};
 use super::lists::alert;
 use super::session::{Answer, Session};
@@ -38,6 +40,8 @@ enum State {
     /// Only its command was asked for. It keeps its ticket.
     Unsent,
     Previewed(CommandLine, Html),
+    /// Its command would delete records, as the text says.
+    Unconfirmed(String),
     Refused(String),
 }
 
@@ -90,9 +94,12 @@ pub(super) fn answer(
                 Err(reason) => form.page(&State::Refused(reason)),
             }
         }
-        Some(_) => form
-            .send()
-            .unwrap_or_else(|reason| form.page(&State::Refused(reason))),
+        Some(_) => form.send().unwrap_or_else(|reason| {
+            form.page(&match reason.strip_suffix(CONFIRMATION_ADVICE) {
+                Some(losses) => State::Unconfirmed(losses.to_owned()),
+                None => State::Refused(reason),
+            })
+        }),
     }
 }
 
@@ -217,7 +224,7 @@ impl Form<'_> {
                 self.tickets
                     .issue(self.user(), Some([line, &action.previewed(values)])),
             ),
-            State::Refused(_) => (
+            State::Unconfirmed(_) | State::Refused(_) => (
                 StatusCode::UNPROCESSABLE_ENTITY,
                 self.tickets.issue(self.user(), None),
             ),
@@ -231,7 +238,7 @@ impl Form<'_> {
         };
         let content = html! {
             (self.heading())
-            @if let State::Refused(reason) = state { (alert(reason)) }
+            @if let State::Unconfirmed(reason) | State::Refused(reason) = state { (alert(reason)) }
             @if values.has("warning") {
                 p.state #warning role="alert" {
                     strong { "Warning: " } (values.get("warning")) " Nothing is written until you submit the form again."
@@ -248,6 +255,9 @@ impl Form<'_> {
                         button.button.plain #send autofocus[action.fields.is_empty()] { "Preview" }
                     } @else {
                         button.button.danger[action.guard == Guard::TypedName] #send { (action.title) }
+                    }
+                    @if let (State::Unconfirmed(_), Ok(line)) = (state, &command) {
+                        button.button.danger #confirm name="confirmed" value=(digest(line)) { "Apply and delete records" }
                     }
                     noscript { button name="only-command" value="on" formnovalidate { "Show command" } }
                 }

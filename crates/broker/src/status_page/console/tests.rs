@@ -283,6 +283,31 @@ fn a_form_is_carried_out_once_and_has_a_limit() {
 }
 
 #[test]
+fn a_config_that_deletes_records_is_applied_only_once_it_is_confirmed() {
+    let site = Site::start(&[ON]);
+    let post = |path: &str, fields: &str| {
+        let form = format!("{}&{fields}", site.new_form(path, ""));
+        site.ask("POST", path, OWN_ORIGIN, &form)
+    };
+    assert_eq!(post("/console/write", "").0, 303);
+    let configure = |ms, confirmed: &str| {
+        let fields = format!("configs=retention.ms%3D{ms}&confirmed={confirmed}");
+        post("/console/configure", &fields)
+    };
+    let retention = || {
+        let image = site.broker.metadata().image();
+        image.configs.topic("orders").get("retention.ms").cloned()
+    };
+    let (status, page) = configure(0, "");
+    assert!(status == 422 && page.contains("1 of 1 record"), "{page}");
+    let (_, button) = page.split_once("name=\"confirmed\" value=\"").unwrap();
+    let (confirmed, _) = button.split_once('"').unwrap();
+    assert_eq!((configure(1, confirmed).0, retention()), (422, None));
+    assert_eq!(configure(0, confirmed).0, 303);
+    assert_eq!(retention().as_deref(), Some("0"));
+}
+
+#[test]
 fn without_records_none_is_downloaded_or_copied() {
     let site = Site::start(&[ON, ("ottla.http.records.enable", "false")]);
     for path in [

@@ -94,7 +94,7 @@ fn a_restore_outlasts_its_terminal_and_says_how_to_undo_its_changes() {
     // Compaction must not remove the record before the backup.
     let compact = "--config cleanup.policy=compact";
     broker.ok(
-        &format!("topic alter t {compact} --config min.compaction.lag.ms=1d"),
+        &format!("topic alter t {compact} --config min.compaction.lag.ms=1d --yes"),
         "",
     );
     let dir = tempfile::tempdir().unwrap();

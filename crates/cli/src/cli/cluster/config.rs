@@ -7,6 +7,7 @@ use super::layout::running_brokers;
 use crate::cli::configs::{self, BROKER, ChangeArgs, OF_BROKER, OF_CLUSTER, OF_FILE};
 use crate::cli::connect::CommandError;
 use crate::cli::exit::Exit;
+use crate::cli::retention_change::{Alteration, check_harmless};
 use crate::cli::table::{Table, report};
 use crate::client::{Client, Connection};
 
@@ -14,6 +15,7 @@ pub(super) async fn run(
     client: &Client,
     broker: Option<i32>,
     args: &ChangeArgs,
+    is_confirmed: bool,
     json: bool,
 ) -> Result<Exit, CommandError> {
     let running = running_brokers(&client.metadata(Some(&[]), false).await?);
@@ -29,6 +31,13 @@ pub(super) async fn run(
     let connection = client.broker(BrokerId(asked)).await?;
     check_keys(&connection, asked, args).await?;
     let name = broker.map(|id| id.to_string()).unwrap_or_default();
+    if !is_confirmed {
+        let alteration = Alteration {
+            source: broker.map_or(OF_CLUSTER, |_| OF_BROKER),
+            changes: &changes,
+        };
+        check_harmless(client, &connection, &name, alteration).await?;
+    }
     let line = format!("altered {}", configs::resource(BROKER, &name));
     configs::alter(&connection, BROKER, &[(name, changes)]).await?;
     report(json, &json!({"broker": broker, "result": "altered"}), &line)?;

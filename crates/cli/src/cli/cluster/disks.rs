@@ -9,7 +9,8 @@ use ottla_protocol::messages::alter_replica_log_dirs_request::{
 };
 use ottla_protocol::messages::{AlterReplicaLogDirsRequest, BrokerId};
 
-use super::layout::{self, Layout};
+use super::layout::Layout;
+use crate::cli::log_dirs;
 use crate::client::configs::text;
 use crate::client::{Client, ClientError, check, topic_name, topic_partition};
 use crate::planner::{Disk, MAX_FILL};
@@ -38,7 +39,7 @@ pub(super) async fn of_all(client: &Client, layout: &Layout) -> Result<Disks, Cl
 }
 
 pub(super) async fn of_broker(client: &Client, broker: i32) -> Result<Vec<Directory>, ClientError> {
-    let described = layout::log_dirs(client, broker, true).await?;
+    let described = log_dirs::describe(client, broker, true).await?;
     let online = described.into_iter().filter(|dir| dir.error_code == 0);
     Ok(online.map(Directory::of).collect())
 }

@@ -7,11 +7,9 @@ use ottla_protocol::ids::TopicPartition;
 use ottla_protocol::messages::{BrokerId, DescribeClusterRequest, MetadataResponse};
 
 use crate::cli::connect::CommandError;
+use crate::cli::log_dirs::{self, CORDONS};
 use crate::client::{Client, ClientError, broker_ids, check, topic_partition};
 use crate::planner::Broker;
-
-/// The first version of DescribeLogDirs that knows cordoned directories (KIP-1066).
-const CORDONS: i16 = 5;
 
 /// The metadata of all topics.
 pub(super) struct Layout {
@@ -145,35 +143,6 @@ pub(in crate::cli) async fn registered_brokers(
     ))
 }
 
-/// The data directories of a running broker, with the sizes of its replicas if they are wanted.
-pub(in crate::cli) async fn log_dirs(
-    client: &Client,
-    broker: i32,
-    with_sizes: bool,
-) -> Result<Vec<DescribeLogDirsResult>, ClientError> {
-    let request = DescribeLogDirsRequest {
-        topics: (!with_sizes).then(Vec::new),
-    };
-    let connection = client.broker(BrokerId(broker)).await?;
-    let response = connection.call(&request, CORDONS).await?;
-    let what = format!("data directories of broker {broker}");
-    check(response.error_code, None, what)?;
-    Ok(response.results)
-}
-
-/// Passes the size of each replica in these directories to `each`.
-pub(in crate::cli) fn sizes(
-    dirs: &[DescribeLogDirsResult],
-    each: &mut dyn FnMut(TopicPartition, u64),
-) {
-    for topic in dirs.iter().flat_map(|dir| &dir.topics) {
-        for one in topic.partitions.iter().filter(|one| !one.is_future_key) {
-            let bytes = u64::try_from(one.partition_size).unwrap_or(0);
-            each(topic_partition(&topic.name, one.partition_index), bytes);
-        }
-    }
-}
-
 /// Whether all directories that work are cordoned, so that the controllers give the broker no replicas.
 pub(super) fn are_cordoned(dirs: &[DescribeLogDirsResult]) -> bool {
     let mut online = dirs.iter().filter(|dir| dir.error_code == 0).peekable();
@@ -188,7 +157,7 @@ pub(super) async fn knows_cordons(client: &Client, broker: i32) -> Result<bool, 
 
 /// Whether a running broker is known to take no replicas.
 pub(in crate::cli) async fn is_drained(client: &Client, broker: i32) -> bool {
-    let dirs = log_dirs(client, broker, false).await;
+    let dirs = log_dirs::describe(client, broker, false).await;
     dirs.is_ok_and(|dirs| are_cordoned(&dirs))
 }
 

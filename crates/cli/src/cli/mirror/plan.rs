@@ -12,9 +12,9 @@ use super::brokers::Reports;
 use super::selection::at_source;
 use super::start::{Action, Plan, StartArgs};
 use super::{acls, group_configs};
-use crate::cli::cluster::layout::{log_dirs, sizes};
 use crate::cli::connect::{CommandError, notice};
 use crate::cli::exit::Exit;
+use crate::cli::log_dirs;
 use crate::cli::printable::printable;
 use crate::cli::table::{Table, report};
 use crate::client::{Client, ClientError, OffsetQuery, topic_name};
@@ -171,8 +171,8 @@ async fn topic_bytes(
 ) -> Result<HashMap<String, u64>, ClientError> {
     let mut largest = HashMap::<TopicPartition, u64>::new();
     for broker in brokers {
-        sizes(
-            &log_dirs(source, broker.0, true).await?,
+        log_dirs::sizes(
+            &log_dirs::describe(source, broker.0, true).await?,
             &mut |partition, bytes| {
                 let known = largest.entry(partition).or_default();
                 *known = bytes.max(*known);

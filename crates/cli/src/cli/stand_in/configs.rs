@@ -43,7 +43,10 @@ pub(super) fn run(arguments: &[OsString]) -> Result<Exit, String> {
     if is_topic {
         let added = (added.iter()).map(|(key, value)| format!("--config={key}={value}"));
         let deleted = (args.delete_config.iter()).map(|key| format!("--delete-config={key}"));
-        let words = added.chain(deleted).chain(["--".to_owned(), name.clone()]);
+        // Kafka's tool has no way to confirm a shorter retention.
+        let words = added
+            .chain(deleted)
+            .chain(["--yes", "--", name].map(str::to_owned));
         return args.servers.run_ottla("topic alter", words.collect());
     }
     if !args.delete_config.is_empty() {

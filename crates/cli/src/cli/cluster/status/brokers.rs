@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::cli::cluster::layout;
 use crate::cli::configs::{self, TOPIC};
+use crate::cli::log_dirs;
 use crate::client::{Client, ClientError, Connection, PATIENCE, check};
 use crate::cluster_health::{KeptTails, Standing, offline_directory, older_nodes};
 use crate::config::Endpoint;
@@ -143,7 +144,7 @@ impl Report {
         connection: &Connection,
         id: i32,
     ) -> Result<(), ClientError> {
-        let dirs = match layout::log_dirs(client, id, true).await {
+        let dirs = match log_dirs::describe(client, id, true).await {
             Err(error) if is_not_allowed(&error) => {
                 self.unchecked.push(format!("disks: {error}"));
                 return Ok(());
@@ -154,7 +155,7 @@ impl Report {
             self.standing = Standing::Cordoned;
         }
         let mut total = 0;
-        layout::sizes(&dirs, &mut |_, bytes| total += bytes);
+        log_dirs::sizes(&dirs, &mut |_, bytes| total += bytes);
         self.bytes = Some(total);
         match self.add_list(connection, id).await {
             Err(ClientError::Unsupported { .. }) => {
