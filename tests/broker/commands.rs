@@ -1,6 +1,7 @@
 //! The commands for operators as processes beside a broker: `restore`, `backup --keep` and `list`, `transaction`,
 //! `topic trim` and `cluster`. `compat-tests` runs them against Apache Kafka and in a cluster.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -824,4 +825,43 @@ async fn a_config_that_deletes_records_says_how_many_and_needs_confirmation() {
         broker.metadata().configs.topic("recent")["retention.ms"],
         "7"
     );
+}
+
+#[tokio::test]
+async fn a_record_joins_the_other_records_of_its_key() {
+    let broker = TestBroker::start().await;
+    let shell = Shell::new(&broker);
+    // The keys with a value, once for each partition that has one.
+    let values = async |topic: &str| {
+        let line = format!("ottla consume {topic} --null - --format '%p %k=%s\\n'");
+        let printed = shell.ok(&line).await;
+        let latest = BTreeMap::from_iter(printed.lines().filter_map(|it| it.split_once('=')));
+        let values = latest.into_values().filter(|it| *it != "-");
+        Vec::from_iter(values.map(str::to_owned))
+    };
+    for partitioner in ["murmur2", "crc32"] {
+        let write = |value: &str| {
+            format!("seq 40 | sed s/$/:{value}/ | ottla produce {partitioner} -K : --null -")
+        };
+        shell
+            .ok(&format!("ottla topic create {partitioner} -p 3"))
+            .await;
+        shell
+            .ok(&format!("{} --partitioner {partitioner}", write("old")))
+            .await;
+        shell.ok(&write("new")).await;
+        assert_eq!(values(partitioner).await, ["new"; 40]);
+
+        shell
+            .ok(&format!("ottla topic alter {partitioner} -p 7"))
+            .await;
+        shell.fails(&write("lost"), 1, "--partitioner").await;
+        assert_eq!(values(partitioner).await, ["new"; 40]);
+        shell
+            .ok(&format!("{} --partitioner {partitioner}", write("moved")))
+            .await;
+        assert!(values(partitioner).await.len() > 40);
+        shell.ok(&write("-")).await;
+        assert_eq!(values(partitioner).await, [""; 0]);
+    }
 }

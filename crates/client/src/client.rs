@@ -24,6 +24,7 @@ mod identity;
 mod inter_node;
 #[doc(hidden)]
 pub mod json_escapes;
+pub mod key_sample;
 mod last_records;
 pub mod membership;
 mod node_links;

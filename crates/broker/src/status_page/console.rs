@@ -53,7 +53,6 @@ mod fields;
 mod form;
 pub mod fuzzing;
 mod header_lines;
-mod key_sample;
 mod line_ends;
 mod lists;
 mod placement;

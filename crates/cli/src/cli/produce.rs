@@ -23,12 +23,16 @@ use crate::shutdown::Shutdown;
 use format::Format;
 use json_values::JsonValues;
 use lines::Splitter;
+use router::Router;
 use schemas::SchemaArgs;
 
 mod format;
+mod inspection;
 mod json_values;
+mod key_layout;
 mod lines;
 mod placement;
+mod router;
 mod schemas;
 
 /// How long records wait for others to share their batch.
@@ -80,8 +84,9 @@ pub(super) struct ProduceArgs {
     /// Produce all records to this partition instead of partitioning by key
     #[arg(short, long)]
     partition: Option<i32>,
-    /// Key hash: `murmur2` (the default, as in Java) or `crc32` (as in librdkafka, kcat and Confluent's Python, Go and
-    /// .NET clients). Setting it also repartitions records that were read from another topic
+    /// Key hash: `murmur2` (as in Java) or `crc32` (as in librdkafka, kcat and Confluent's Python, Go and .NET
+    /// clients). Defaults to the one that the topic's records follow, or murmur2 if it has no keys. Setting it also
+    /// repartitions records that were read from another topic
     #[arg(long, value_name = "NAME", conflicts_with = "partition", value_parser = partitioner)]
     partitioner: Option<Partitioner>,
     /// With --json: ignore partition numbers in the input and partition by key
@@ -162,7 +167,10 @@ async fn produce(client: &Client, args: &ProduceArgs) -> Result<Exit, CommandErr
         eprintln!("Each line is a record. Ctrl-D ends the input.");
     }
     let mut progress = Progress::new(!is_terminal(&stdin()));
-    let mut written = write(&mut producer, &format, &shutdown, &mut progress).await;
+    let mut router = Router::new(producer, client, topic);
+    let mut written = write(&mut router, &format, &shutdown, &mut progress).await;
+    written = release(&mut router, &shutdown).await.and(written);
+    let mut producer = router.producer;
     // What was read before a faulty line is written; after an error of the cluster nothing more can be.
     if !matches!(written, Err(Stop::Cluster(_))) {
         written = match signals::unless_stuck(&shutdown, producer.finish()).await {
@@ -220,9 +228,18 @@ impl From<ProducerError> for Stop {
     }
 }
 
+/// Appends the records that wait for a look at the topic. A signal drops them.
+async fn release(router: &mut Router<'_>, shutdown: &Shutdown) -> Result<(), Stop> {
+    tokio::select! {
+        biased;
+        released = Box::pin(router.release()) => released,
+        () = shutdown.requested() => Ok(()),
+    }
+}
+
 /// Reads standard input to its end, or until a signal.
 async fn write(
-    producer: &mut Producer<'_>,
+    router: &mut Router<'_>,
     format: &Format,
     shutdown: &Shutdown,
     progress: &mut Progress,
@@ -237,7 +254,7 @@ async fn write(
     loop {
         tokio::select! {
             biased;
-            recovered = producer.recover() => recovered?,
+            recovered = router.producer.recover() => recovered?,
             () = shutdown.requested() => return Ok(()),
         }
         let linger = async {
@@ -250,12 +267,12 @@ async fn write(
             }
         };
         tokio::select! {
-            done = producer.progress(), if producer.is_waiting() => {
+            done = router.producer.progress(), if router.producer.is_waiting() => {
                 done?;
-                let written = producer.written();
+                let written = router.producer.written();
                 progress.show(written.records, written.bytes, None);
             }
-            piece = input.recv(), if producer.has_room() => {
+            piece = input.recv(), if router.producer.has_room() => {
                 let Some(piece) = piece else {
                     break;
                 };
@@ -265,13 +282,14 @@ async fn write(
                     format.check_encoding(&piece)?;
                 }
                 if format.json {
-                    format.append_documents(producer, &mut documents, &piece, now)?;
+                    format.append_documents(router, &mut documents, &piece, now)?;
                 } else {
                     splitter.push(&piece, |text| {
                         line += 1;
-                        format.append(producer, &mut values, text, line, now)
+                        format.append(router, &mut values, text, line, now)
                     })?;
                 }
+                release(router, shutdown).await?;
                 if splitter.pending() > MAX_RECORD {
                     return Err(Stop::Input(format!(
                         "line {} is longer than {} MiB, the limit for a record",
@@ -279,7 +297,7 @@ async fn write(
                         MAX_RECORD >> 20
                     )));
                 }
-                if producer.has_open_batches() && flush_at.is_none() {
+                if router.producer.has_open_batches() && flush_at.is_none() {
                     flush_at = Some(SystemClock.monotonic() + LINGER);
                 }
             }
@@ -289,7 +307,7 @@ async fn write(
                     false => Some(SystemClock.monotonic() + LINGER),
                 };
                 if flush_at.is_none() {
-                    producer.flush()?;
+                    router.producer.flush()?;
                 }
             }
             () = shutdown.requested() => return Ok(()),
@@ -300,13 +318,13 @@ async fn write(
         return Ok(());
     }
     if let Some((line, rest)) = documents.finish() {
-        format.append_json(producer, &rest, line, SystemClock.now())?;
+        format.append_json(router, &rest, line, SystemClock.now())?;
     }
     if let Some(last) = splitter.finish() {
-        format.append(producer, &mut values, &last, line + 1, SystemClock.now())?;
+        format.append(router, &mut values, &last, line + 1, SystemClock.now())?;
     }
     match values.finish() {
-        Some(rest) => format.append_value(producer, rest, SystemClock.now()),
+        Some(rest) => format.append_value(router, rest, SystemClock.now()),
         None => Ok(()),
     }
 }

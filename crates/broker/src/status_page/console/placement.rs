@@ -10,9 +10,9 @@ use ottla_protocol::partitioner::Partitioner;
 
 use super::command_line::{CommandLine, Input};
 use super::fields::{Field, Kind, Values};
-use super::key_sample::KeySample;
 use super::session::{LOOK_LIMIT, Session};
 use super::stored_record::StoredRecord;
+use crate::client::key_sample::KeySample;
 use crate::client::schema_decoder::Side;
 
 pub(super) const PARTITION: Field = Field(
@@ -121,7 +121,7 @@ pub(super) fn with_options(line: CommandLine, form: &Values) -> CommandLine {
         .option("partitioner", partitioner.unwrap_or_default())
 }
 
-/// A sentence for a new form, if the topic does not follow the default of `ottla produce`.
+/// A sentence for a new form, if the topic does not follow Java's partitioner.
 pub(super) fn notice(session: &Session, topic: &str) -> Option<String> {
     let followed = sample(session, topic, LOOK_LIMIT)?.clearly_follows()?;
     (followed != Partitioner::default()).then(|| {

@@ -7,13 +7,14 @@ use ottla_protocol::ids::Timestamp;
 use super::json_values::{self, JsonValue, JsonValues, TrailingText};
 use super::lines::Delimiter;
 use super::placement::Placement;
+use super::router::Router;
 use super::schemas::Schemas;
 use super::{MAX_RECORD, ProduceArgs, Stop};
 use crate::cli::connect::{self, CommandError};
 use crate::cli::json::{self, Documents};
 use crate::cli::record_json::{self, ParsedRecord};
 use crate::cli::timestamp_unit::WrongUnit;
-use crate::client::producer::{Producer, ProducerRecord};
+use crate::client::producer::ProducerRecord;
 use crate::client::schema_decoder::Side;
 
 /// How records are written in the input.
@@ -88,13 +89,13 @@ impl Format {
     /// Append the records in the documents that `piece` completes.
     pub(super) fn append_documents(
         &self,
-        producer: &mut Producer<'_>,
+        router: &mut Router<'_>,
         documents: &mut Documents,
         mut piece: &[u8],
         now: Timestamp,
     ) -> Result<(), Stop> {
         while let Some((line, document)) = documents.next(&mut piece) {
-            self.append_json(producer, &document, line, now)?;
+            self.append_json(router, &document, line, now)?;
         }
         check_size(documents.pending(), documents.line())
     }
@@ -102,7 +103,7 @@ impl Format {
     /// Append the records of a document that begins in `line`: all of them, or none if one is faulty.
     pub(super) fn append_json(
         &self,
-        producer: &mut Producer<'_>,
+        router: &mut Router<'_>,
         document: &[u8],
         line: u64,
         now: Timestamp,
@@ -126,7 +127,7 @@ impl Format {
                 value: parsed.value.as_deref(),
                 headers: &own.chain(headers).collect::<Vec<_>>(),
             };
-            self.send(producer, line, &record, Some(&parsed))?;
+            self.send(router, line, &record, Some(&parsed))?;
         }
         Ok(())
     }
@@ -148,7 +149,7 @@ impl Format {
     /// Append the records that `text`, which is a line or ends at the delimiter, completes.
     pub(super) fn append(
         &self,
-        producer: &mut Producer<'_>,
+        router: &mut Router<'_>,
         values: &mut JsonValues,
         text: &[u8],
         line: u64,
@@ -181,32 +182,32 @@ impl Format {
                 Stop::Input(format!("line {line}: text follows the JSON value"))
             })?;
             for value in complete {
-                self.append_value(producer, value, now)?;
+                self.append_value(router, value, now)?;
             }
             return check_size(values.pending(), values.line());
         }
         if !is_json {
-            return self.append_record(producer, key, value, line, now);
+            return self.append_record(router, key, value, line, now);
         }
         let value = JsonValue {
             line,
             key: key.map(<[u8]>::to_vec),
             json: json_values::without_mark(value).to_vec(),
         };
-        self.append_value(producer, value, now)
+        self.append_value(router, value, now)
     }
 
     /// Append a value that has a schema. An array that does not fit the schema stands for its elements: all of them are
     /// appended, or none if one is faulty.
     pub(super) fn append_value(
         &self,
-        producer: &mut Producer<'_>,
+        router: &mut Router<'_>,
         JsonValue { line, key, json }: JsonValue,
         now: Timestamp,
     ) -> Result<(), Stop> {
         let key = key.as_deref();
         if !json.trim_ascii_start().starts_with(b"[") {
-            return self.append_record(producer, key, &json, line, now);
+            return self.append_record(router, key, &json, line, now);
         }
         let check = |json: &[u8]| self.schemas.check_value(json);
         let elements = json_values::elements(&json, line);
@@ -226,7 +227,7 @@ impl Format {
             } else {
                 json
             };
-            return self.append_record(producer, key, &json, line, now);
+            return self.append_record(router, key, &json, line, now);
         };
         let elements = elements.map_err(|fault| invalid_json(&json, line, &fault))?;
         for (number, (line, element)) in (1..).zip(&elements) {
@@ -239,7 +240,7 @@ impl Format {
             })?;
         }
         for (line, element) in &elements {
-            self.append_record(producer, key, element, *line, now)?;
+            self.append_record(router, key, element, *line, now)?;
         }
         Ok(())
     }
@@ -247,7 +248,7 @@ impl Format {
     /// Append a record with the headers and the partition of the command line.
     fn append_record(
         &self,
-        producer: &mut Producer<'_>,
+        router: &mut Router<'_>,
         key: Option<&[u8]>,
         value: &[u8],
         line: u64,
@@ -263,13 +264,13 @@ impl Format {
             value: Some(value).filter(not_null),
             headers: &headers.collect::<Vec<_>>(),
         };
-        self.send(producer, line, &record, None)
+        self.send(router, line, &record, None)
     }
 
     /// Append a record, with its key and value encoded if they have schemas. With `--json`, it was made from `parsed`.
     fn send(
         &self,
-        producer: &mut Producer<'_>,
+        router: &mut Router<'_>,
         line: u64,
         record: &ProducerRecord<'_>,
         parsed: Option<&ParsedRecord>,
@@ -290,9 +291,9 @@ impl Format {
             ..*record
         };
         let source = parsed.and_then(|it| it.topic.as_deref());
-        let count = producer.partition_count();
+        let count = router.producer.partition_count();
         encoded.partition = self.placement.partition(&encoded, source, count);
-        Ok(producer.append(&encoded)?)
+        router.append(&encoded)
     }
 }
 

@@ -18,18 +18,15 @@ pub(super) struct Placement {
 }
 
 impl Placement {
-    /// The partition among `count` for a record as it is written, or `None` for any. The record has the partition of the
-    /// input, and `source` is the topic that the input names.
+    /// The partition among `count` for a record as it is written, or `None` if neither the flags nor the input give
+    /// one. The record has the partition of the input, and `source` is the topic that the input names.
     pub(super) fn partition(
         &self,
         record: &ProducerRecord<'_>,
         source: Option<&[u8]>,
         count: usize,
     ) -> Option<i32> {
-        let by_key = || {
-            let partitioner = self.partitioner.unwrap_or_default();
-            i32::try_from(partitioner.partition(record.key?, count)).ok()
-        };
+        let by_key = || i32::try_from(self.partitioner?.partition(record.key?, count)).ok();
         self.partition
             .or_else(|| self.kept(record, source, count))
             .or_else(by_key)
@@ -88,20 +85,20 @@ mod tests {
 
     #[test]
     fn a_record_returns_to_its_partition_unless_a_flag_says_otherwise() {
-        let [murmur2, crc32] = Partitioner::ALL.map(|it| it.partition(b"key", 1000) as i32);
-        assert!(murmur2 != crc32 && murmur2.min(crc32) > 2);
+        let crc32 = Partitioner::Crc32.partition(b"key", 1000) as i32;
+        assert!(crc32 > 2);
         let chosen = Some(Partitioner::Crc32);
         // The record is from partition 1 of its source, and has failed in partition 2 of its origin.
         for (source, origin, partitioner, repartition, expected) in [
-            (Some("t"), "t", None, false, 1),
-            (Some("t"), "t", chosen, false, 1),
-            (Some("t"), "t", chosen, true, crc32),
-            (Some("dlq"), "t", None, false, 2),
-            (Some("dlq"), "t", chosen, false, 2),
-            (Some("dlq"), "t", None, true, murmur2),
-            (Some("dlq"), "other", None, false, 1),
-            (Some("dlq"), "other", chosen, false, crc32),
-            (None, "t", chosen, false, 1),
+            (Some("t"), "t", None, false, Some(1)),
+            (Some("t"), "t", chosen, false, Some(1)),
+            (Some("t"), "t", chosen, true, Some(crc32)),
+            (Some("dlq"), "t", None, false, Some(2)),
+            (Some("dlq"), "t", chosen, false, Some(2)),
+            (Some("dlq"), "t", None, true, None),
+            (Some("dlq"), "other", None, false, Some(1)),
+            (Some("dlq"), "other", chosen, false, Some(crc32)),
+            (None, "t", chosen, false, Some(1)),
         ] {
             let placement = Placement {
                 topic: "t".to_owned(),
@@ -122,7 +119,7 @@ mod tests {
             };
             assert_eq!(
                 placement.partition(&record, source.map(str::as_bytes), 1000),
-                Some(expected),
+                expected,
                 "{source:?} {origin} {partitioner:?} {repartition}"
             );
         }

@@ -61,7 +61,9 @@ struct ProducerArgs {
 
 pub(super) fn produce(arguments: &[OsString]) -> Result<Exit, String> {
     let args = parse::<ProducerArgs>(arguments)?.console;
-    args.servers.run_ottla("produce", args.flags("parse.key")?)
+    let mut words = args.flags("parse.key")?;
+    words.push("--partitioner=murmur2".to_owned());
+    args.servers.run_ottla("produce", words)
 }
 
 #[derive(Args, Debug)]

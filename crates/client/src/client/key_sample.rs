@@ -9,8 +9,9 @@ const FITTING: usize = 80;
 /// How many more keys than the other it has to explain, so that this is no coincidence.
 const CLEAR_LEAD: usize = 4;
 
+/// How well each partitioner explains the partitions of some keys.
 #[derive(Debug, Default)]
-pub(super) struct KeySample {
+pub struct KeySample {
     keys: usize,
     /// How many of them are where each of [`Partitioner::ALL`] puts them.
     matches: [usize; 2],
@@ -18,7 +19,7 @@ pub(super) struct KeySample {
 
 impl KeySample {
     /// Of keys and their partitions, in a topic with `count` partitions.
-    pub(super) fn of(records: impl Iterator<Item = (Vec<u8>, usize)>, count: usize) -> Self {
+    pub fn of(records: impl Iterator<Item = (Vec<u8>, usize)>, count: usize) -> Self {
         // librdkafka puts the empty key into any partition.
         let distinct = BTreeSet::from_iter(records.filter(|(key, _)| !key.is_empty()));
         let matches = |partitioner: Partitioner| {
@@ -33,17 +34,23 @@ impl KeySample {
     }
 
     /// The partitioner that fits, and fits better than the other.
-    pub(super) fn follows(&self) -> Option<Partitioner> {
+    pub fn follows(&self) -> Option<Partitioner> {
         self.leads_by(1)
     }
 
-    pub(super) fn clearly_follows(&self) -> Option<Partitioner> {
+    /// As [`Self::follows`], if that is no coincidence.
+    pub fn clearly_follows(&self) -> Option<Partitioner> {
         self.leads_by(CLEAR_LEAD)
     }
 
     /// Whether the keys were placed in another way, or before partitions were added.
-    pub(super) fn follows_neither(&self) -> bool {
+    pub fn follows_neither(&self) -> bool {
         !self.fits(0) && !self.fits(1)
+    }
+
+    /// Whether any of the records had a key.
+    pub fn has_keys(&self) -> bool {
+        self.keys > 0
     }
 
     fn fits(&self, index: usize) -> bool {
