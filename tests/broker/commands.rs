@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use ottla_protocol::record::stored::split_stored;
 use ottla_tests::TestBroker;
@@ -114,10 +115,10 @@ async fn an_emptied_topic_gets_its_committed_records_back_as_they_were() {
         assert_eq!(producer.end(commits).await, 0);
     }
     assert_eq!(producer.write("t", 0, &["open"]).await.0, 0);
-    let before = shell.records("t").await;
-    assert_eq!(before.len(), 1 + 990 + 1);
     shell.back_up("").await;
     shell.ok("ottla transaction abort p").await;
+    let before = shell.records("t").await;
+    assert_eq!(before.len(), 1 + 990 + 1);
 
     shell
         .fails("ottla restore backups --topic t", 1, "--append")
@@ -190,7 +191,7 @@ async fn the_last_records_are_counted_without_markers_and_aborted_records() {
         ("--until -1", "a\nb\n"),
         ("--from -2 --uncommitted", "aborted\nopen\n"),
     ] {
-        let line = format!("ottla consume t {options}");
+        let line = format!("ottla consume t --allow-partial {options}");
         assert_eq!(shell.ok(&line).await, printed, "{line}");
     }
     // The log ends with 200 aborted records, their marker and the open record.
@@ -209,7 +210,11 @@ async fn the_last_records_are_counted_without_markers_and_aborted_records() {
     for (count, kept) in [(4, "a\nb\nc\n"), (2, "b\nc\n"), (1, "c\n")] {
         let trim = format!("ottla topic trim t --before -{count} --execute");
         shell.ok(&trim).await;
-        assert_eq!(shell.ok("ottla consume t").await, kept, "{trim}");
+        assert_eq!(
+            shell.ok("ottla consume t --allow-partial").await,
+            kept,
+            "{trim}"
+        );
     }
 }
 
@@ -495,7 +500,7 @@ async fn open_and_hanging_transactions_are_listed_and_aborted() {
             .fails("ottla transaction abort p", 1, "no open transaction")
             .await;
         assert_eq!(producer.write("t", 0, &["open"]).await.0, 0);
-        let (code, _, notice) = shell.run("ottla consume t").await;
+        let (code, _, notice) = shell.run("ottla consume t --allow-partial").await;
         assert!(
             code == 0 && notice.contains("open transaction (p of producer id"),
             "{notice}"
@@ -527,7 +532,7 @@ async fn open_and_hanging_transactions_are_listed_and_aborted() {
     assert_eq!(producer.produce(11, "t", 0, &["hanging"]).await.0, 0);
     let batch = records::batch(&["behind"]);
     assert_eq!(client.produce("t", 0, batch).await.error_code, 0);
-    assert_eq!(shell.ok("ottla consume t").await, "");
+    assert_eq!(shell.ok("ottla consume t --allow-partial").await, "");
     let id = producer.producer_id;
     let listed = shell.ok("ottla transaction list --hanging --json").await;
     assert!(
@@ -864,4 +869,32 @@ async fn a_record_joins_the_other_records_of_its_key() {
         shell.ok(&write("-")).await;
         assert_eq!(values(partitioner).await, [""; 0]);
     }
+}
+
+#[tokio::test]
+async fn a_copy_waits_for_a_short_transaction_and_fails_at_a_long_one() {
+    let broker = TestBroker::start().await;
+    let shell = Shell::new(&broker);
+    shell
+        .ok("ottla topic create t -p 1; echo before | ottla produce t")
+        .await;
+    let client = broker.client().await;
+    let mut producer = TransactionalProducer::begin(client, "p", Version::V2, TIMEOUT_MS).await;
+    assert_eq!(producer.write("t", 0, &["open"]).await.0, 0);
+    shell.ok("echo behind | ottla produce t").await;
+    let copy = "ottla consume t --json | ottla produce copy --json";
+    tokio::join!(
+        shell.fails("ottla consume t", 1, "not all records were read"),
+        shell.fails(copy, 1, "the input is incomplete"),
+    );
+    assert_eq!(
+        shell.ok("ottla consume t --allow-partial").await,
+        "before\n"
+    );
+    let commit = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        producer.end(true).await
+    };
+    let (printed, code) = tokio::join!(shell.ok("ottla consume t"), commit);
+    assert_eq!((&*printed, code), ("before\nopen\nbehind\n", 0));
 }

@@ -346,7 +346,7 @@ def download(context: Context) -> None:
     with subprocess.Popen(site.transaction("copies"), stdin=subprocess.PIPE, stderr=subprocess.DEVNULL, bufsize=0) as producer:
         producer.stdin.write((b"x" * 999 + b"\n") * 20)
         wait_until(lambda: "xxx" in site.shell("ottla consume --uncommitted copies --json"), "an open transaction")
-        assert "the download is incomplete" in site.shell("ottla produce --json secret", downloaded(context, "copies", ""), status=1)
+        assert "the input is incomplete" in site.shell("ottla produce --json secret", downloaded(context, "copies", ""), status=1)
         site.open("/", "transactions", user="admin")
         assert "copies-0" in site.browser.text()
 

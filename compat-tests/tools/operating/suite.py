@@ -85,7 +85,7 @@ def transactions(operator: Operator, connection: wire.Connection) -> None:
         answer = connection.call(schema.PRODUCE, 9, {**session.produce_body("paid", records), "transactional_id": name})
         assert answer["topics"][0]["partitions"][0]["error_code"] == 0, answer
     operator.run("produce paid", "behind\n")
-    assert not operator.records("paid")
+    assert "not all records were read" in operator.run("consume paid", code=1)
     listed = [(row["transactionalId"], row["state"], row["partitions"]) for row in operator.rows("transaction list")]
     assert listed == [("known", "Ongoing", ["paid-0"])], listed
     hanging = producers["hanging"]["producer_id"]

@@ -116,6 +116,9 @@ pub(super) struct ConsumeArgs {
     /// Include records from open and aborted transactions (read_uncommitted)
     #[arg(long)]
     uncommitted: bool,
+    /// Exit 0 even if records are missing from the output, for example behind an open transaction
+    #[arg(long)]
+    allow_partial: bool,
     /// Decode schema-encoded keys and values to JSON for output and search; implied by --schema-registry
     #[arg(long)]
     decode: bool,

@@ -145,11 +145,11 @@ fn record(
         b"topic" => bytes(reader).map(|it| record.topic = it),
         b"partition" => partition(reader).map(|index| record.partition = index),
         b"timestamp" | b"ts" => timestamp(reader).map(|time| record.timestamp = time),
-        // The last line of a download from the console.
+        // The last line of an output of `ottla consume`, or of a download from the console, that lacks records.
         b"incomplete" => {
             let reason = bytes(reader)?.unwrap_or_default();
             Err(reader.fault(format!(
-                "the download is incomplete: {}",
+                "the input is incomplete: {}",
                 String::from_utf8_lossy(&reason)
             )))
         }

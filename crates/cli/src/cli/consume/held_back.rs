@@ -1,4 +1,4 @@
-//! Tells the user that an open transaction hides the rest of a partition. Otherwise a search or a copy would look complete.
+//! Finds the open transactions that hide the rest of a partition. Otherwise a search or a copy would look complete.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,6 +15,9 @@ use crate::telemetry::problem::named;
 
 /// Time between two looks at the partitions that are followed. A transaction that is seen twice is reported.
 const PERIOD: Duration = Duration::from_secs(5);
+/// How long a command that does not follow waits for transactions to end, and how often it looks.
+const END_LIMIT: Duration = Duration::from_secs(5);
+const END_POLL: Duration = Duration::from_millis(50);
 /// How long the coordinators may take to name the transactions.
 const NAMING_LIMIT: Duration = Duration::from_secs(3);
 /// Number of partitions and of transactions that a notice names.
@@ -45,6 +48,25 @@ pub(super) fn compare(
         Some((partition, (stable, high)))
     });
     held.collect()
+}
+
+/// Waits briefly until the transactions in `held` have ended. Those that have begun since do not matter.
+pub(super) async fn wait_for_end(client: &Client, held: &HeldBack) -> Result<(), ClientError> {
+    let partitions = Selection::of_partitions(held.keys().cloned().collect());
+    let ended = async {
+        loop {
+            let query = OffsetQuery::new(OffsetSpec::Latest, true);
+            let stable = client.offsets_in(&partitions, query).await?;
+            if held
+                .iter()
+                .all(|(id, (_, high))| stable.get(id) >= Some(&Some(*high)))
+            {
+                return Ok(());
+            }
+            sleep(END_POLL).await;
+        }
+    };
+    timeout(END_LIMIT, ended).await.unwrap_or(Ok(()))
 }
 
 /// A notice whenever a transaction has held some of `partitions` back for a while.

@@ -8,15 +8,16 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
+use serde_json::json;
 use uuid::Uuid;
 
-use super::format::Printer;
-use super::held_back::{self, HeldBack};
+use super::format::{Format, Printer};
+use super::held_back::{self, Ends, HeldBack};
 use super::subscription::{Subscription, Topics};
 use super::{ConsumeArgs, format};
 use crate::cli::connect::{self, CommandError};
 use crate::cli::exit::Exit;
-use crate::cli::place::{self, Place, Readers};
+use crate::cli::place::{self, Located, Place, Readers};
 use crate::cli::progress::Progress;
 use crate::cli::signals::{self, GRACE, SHORT_GRACE};
 use crate::cli::surroundings;
@@ -77,6 +78,8 @@ pub(super) async fn consume(client: &Client, args: &ConsumeArgs) -> Result<Exit,
         until,
         silence_limit: args.timeout_ms.map(|ms| Duration::from_millis(ms.into())),
         committed: !args.uncommitted,
+        // The console reports a gap itself.
+        allows_partial: args.allow_partial || !surroundings::is_process(),
         topics: first.clone(),
         first,
         awaited: Vec::new(),
@@ -147,6 +150,8 @@ struct Reading<'a> {
     silence_limit: Option<Duration>,
     /// Whether only committed records are read.
     committed: bool,
+    /// Whether the command succeeds although records are missing.
+    allows_partial: bool,
     /// The topics at the start of the command, and now.
     first: Topics,
     topics: Topics,
@@ -295,16 +300,18 @@ impl Reading<'_> {
                         if is_idle {
                             continue;
                         }
-                        if !held.is_empty() {
-                            self.report_gap(held_back::notice(self.client, &held).await);
+                        let gap = if !held.is_empty() {
+                            held_back::notice(self.client, &held).await
                         } else if consumer.has_skipped() && membership.is_none() {
-                            self.report_gap("some were deleted in the meantime".to_owned());
+                            "some were deleted in the meantime".to_owned()
                         } else if let Ok(now) = subscription.resolve(self.client).await
                             && self.reached.iter().any(|(it, (id, _))| now.id_of(it).is_some_and(|now| now != *id))
                         {
-                            self.report_gap("the topic was deleted and created again in the meantime".to_owned());
-                        }
-                        return Ok(Turn::End(Ok(Exit::Success)));
+                            "the topic was deleted and created again in the meantime".to_owned()
+                        } else {
+                            return Ok(Turn::End(Ok(Exit::Success)));
+                        };
+                        return Ok(Turn::End(self.end_with_gap(gap)));
                     };
                     let printed = self.records;
                     for (partition, next) in self.print(&fetched)? {
@@ -323,10 +330,23 @@ impl Reading<'_> {
         }
     }
 
-    fn report_gap(&mut self, reason: String) {
+    /// The end of a command whose output lacks records for this reason.
+    fn end_with_gap(&mut self, reason: String) -> Result<Exit, CommandError> {
         self.progress.clear();
-        connect::notice(&format!("not all records were read: {reason}"));
-        surroundings::console(|_, printed| printed.gap = Some(reason));
+        let text = format!("not all records were read: {reason}");
+        if self.allows_partial {
+            connect::notice(&text);
+            surroundings::console(|_, printed| printed.gap = Some(reason));
+            return Ok(Exit::Success);
+        }
+        // `ottla produce --json` fails at this line, so that a pipe does even without pipefail.
+        if matches!(self.printer.format, Format::Json) && !self.printer.to_terminal {
+            writeln!(self.printer.out, "{}", json!({ "incomplete": reason }))?;
+            self.printer.out.flush()?;
+        }
+        Err(CommandError::Failed(format!(
+            "{text}. --allow-partial accepts that"
+        )))
     }
 
     fn reach(&mut self, partition: &TopicPartition, next: Offset) {
@@ -389,20 +409,22 @@ impl Reading<'_> {
         } else {
             BTreeMap::new()
         };
-        let located =
-            place::locate_for(self.from, self.client, &wanted, readers, &needs_start).await?;
-        let ends = match self.until {
-            Some(until) => {
-                place::locate_for(until, self.client, &wanted, readers, &|_| true).await?
+        let mut may_wait = !self.allows_partial;
+        let (located, ends, held) = loop {
+            let located =
+                place::locate_for(self.from, self.client, &wanted, readers, &needs_start).await?;
+            let ends = match self.until {
+                Some(until) => {
+                    place::locate_for(until, self.client, &wanted, readers, &|_| true).await?
+                }
+                None => BTreeMap::new(),
+            };
+            let held = self.held_back(&located, &ends, &high);
+            if held.is_empty() || !std::mem::take(&mut may_wait) {
+                break (located, ends, held);
             }
-            None => BTreeMap::new(),
+            held_back::wait_for_end(self.client, &held).await?;
         };
-        let is_cut = |partition: &TopicPartition, stable| match (self.until, ends.get(partition)) {
-            (Some(Place::Offset(until)), _) => until > stable,
-            (_, until) => until.is_none_or(|it| it.offset >= it.end),
-        };
-        let cut = located.iter().filter(|(id, it)| is_cut(id, it.end));
-        let held = held_back::compare(cut.map(|(id, it)| (id.clone(), it.end)), &high);
         let positions = located.into_iter().map(|(partition, located)| {
             let end = match (self.until, ends.get(&partition)) {
                 (Some(Place::Offset(offset)), _) if self.follows => Some(offset),
@@ -418,6 +440,21 @@ impl Reading<'_> {
             (partition, Position { next, end })
         });
         Ok((positions.collect(), held))
+    }
+
+    /// The partitions in which an open transaction comes before the end that was asked for.
+    fn held_back(
+        &self,
+        starts: &BTreeMap<TopicPartition, Located>,
+        ends: &BTreeMap<TopicPartition, Located>,
+        high: &Ends,
+    ) -> HeldBack {
+        let is_cut = |partition: &TopicPartition, stable| match (self.until, ends.get(partition)) {
+            (Some(Place::Offset(until)), _) => until > stable,
+            (_, until) => until.is_none_or(|it| it.offset >= it.end),
+        };
+        let cut = starts.iter().filter(|(id, it)| is_cut(id, it.end));
+        held_back::compare(cut.map(|(id, it)| (id.clone(), it.end)), high)
     }
 
     /// Print the records that the filter finds, up to the maximum. Returns the next offset of each partition.

@@ -100,6 +100,7 @@ pub(super) fn consume(arguments: &[OsString]) -> Result<Exit, String> {
     let flags = [
         Some("--follow".to_owned()),
         Some("--quiet".to_owned()),
+        Some("--allow-partial".to_owned()),
         Some("--null=null".to_owned()),
         Some(format!("--offset={start}")),
         args.partition.map(|index| format!("--partition={index}")),
