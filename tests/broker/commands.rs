@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use ottla_protocol::ResponseError;
 use ottla_protocol::record::stored::split_stored;
 use ottla_tests::TestBroker;
 use ottla_tests::groups::GroupMember;
@@ -897,4 +898,28 @@ async fn a_copy_waits_for_a_short_transaction_and_fails_at_a_long_one() {
     };
     let (printed, code) = tokio::join!(shell.ok("ottla consume t"), commit);
     assert_eq!((&*printed, code), ("before\nopen\nbehind\n", 0));
+}
+
+#[tokio::test]
+async fn a_restore_is_exempt_from_the_rules_of_a_topic_only_if_it_may_alter_them() {
+    let broker = broker_with_acls().await;
+    let shell = Shell::new(&broker);
+    shell
+        .ok("ottla topic create t -p 1 -c max.message.bytes=3MB; head -c 2000000 /dev/zero | ottla produce t
+            ottla topic create small guarded -p 1 -c max.message.bytes=100
+            ottla topic create short -p 1 -c segment.bytes=1MiB
+            ottla acl add --principal ANONYMOUS --operation read,write,describe-configs --topic guarded")
+        .await;
+    shell.back_up("").await;
+    shell.ok("ottla restore backups --topic t --as small").await;
+    assert_eq!(shell.records("small").await, shell.records("t").await);
+    for (topic, advice) in [("guarded", "max.message.bytes"), ("short", "segment.bytes")] {
+        let line = format!("ottla restore backups --topic t --as {topic}");
+        let advice = format!("only after `ottla topic alter {topic} --config {advice}=");
+        shell.fails(&line, 1, &advice).await;
+    }
+    let mut client = broker.client().await.named("ottla-restore");
+    let batch = records::batch(&[&"x".repeat(200)]);
+    let code = client.produce("guarded", 0, batch).await.error_code;
+    assert_eq!(code, ResponseError::MessageTooLarge.code());
 }

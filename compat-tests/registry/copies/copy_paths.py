@@ -142,7 +142,7 @@ class Round:
         large = [Record(b"random", random.randbytes(random.randrange(2_000_000)), []), Record(b"zeros", bytes(1_500_000), [])]
         records = self.fill(self.topic, self.generator.records() + large)
         configs = ["cleanup.policy=" + ("compact", "compact,delete")[self.seed % 2], f"max.message.bytes={random.choice((100, 5000, 10**6))}",
-                   *random.sample(("segment.bytes=1048576", "max.decompressed.message.bytes=50", "compression.type=uncompressed",
+                   *random.sample(("segment.bytes=4194304", "max.decompressed.message.bytes=50", "compression.type=uncompressed",
                                    "message.timestamp.before.max.ms=1000"), 2),
                    # Compaction must not remove records before they are compared.
                    "min.compaction.lag.ms=86400000"]

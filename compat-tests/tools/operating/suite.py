@@ -121,18 +121,24 @@ def groups(operator: Operator, connection: wire.Connection) -> None:
     assert not operator.rows("group list")
 
 
-def restore(context: Context, operator: Operator) -> None:
-    """A topic with the broker's timestamps, from the backup of another broker."""
+def restore(context: Context, operator: Operator, is_ottla: bool) -> None:
+    """A topic with the broker's timestamps, from the backup of another broker. Apache Kafka would overwrite them."""
     broker, backups = context.own_broker(), Path(tempfile.mkdtemp(dir=context.temp()))
     assert isinstance(broker, Ottla)
     origin = Operator(context, broker.bootstrap)
     origin.run("topic create kept --partitions 3 --config message.timestamp.type=LogAppendTime")
     origin.run("produce kept -K : --header a=b", "".join(f"{number}:{number}\n" for number in range(300)))
     tools.run([operator.binary, "backup", backups, "--override", f"log.dirs={broker.data}"], "ottla backup")
-    for _ in ("into a new topic", "into the emptied one"):
-        operator.run(f"restore {backups} --topic kept --as back")
+    line, kind = f"restore {backups} --topic kept --as back", "LogAppendTime" if is_ottla else "CreateTime"
+    if not is_ottla:
+        advice = "topic alter back --config message.timestamp.type=CreateTime"
+        assert f"only after `ottla {advice}`" in operator.run(line, code=1)
+        operator.run(advice)
+        wait_until(lambda: kind in operator.run("topic describe back"), "changed config", PATIENCE_S, pause_s=PAUSE_S)
+    for _ in ("into an unused topic", "into the emptied one"):
+        operator.run(line)
         assert operator.records("back") == origin.records("kept")
-        wait_until(lambda: "LogAppendTime" in operator.run("topic describe back"), "config as before", PATIENCE_S, pause_s=PAUSE_S)
+        assert kind in operator.run("topic describe back")
         operator.run("topic trim back --before end --execute")
         assert not operator.records("back")
 
@@ -142,7 +148,7 @@ def one_broker(context: Context, broker: Started) -> None:
     with wire.Connection(broker.bootstrap) as connection:
         transactions(operator, connection)
         groups(operator, connection)
-    restore(context, operator)
+    restore(context, operator, isinstance(broker, Ottla))
 
 
 @SUITE.case

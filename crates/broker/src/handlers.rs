@@ -85,6 +85,7 @@ mod ottla_lag;
 mod ottla_mirror;
 mod ottla_missing_dirs;
 mod ottla_open_transactions;
+mod ottla_restore;
 mod ottla_status;
 mod outcomes;
 mod partition_view;
@@ -284,6 +285,7 @@ static OWN_APIS: &[Api] = &[
     api::<ottla_missing_dirs::OttlaMissingDirs>(),
     api::<ottla_mirror::OttlaMirror>(),
     api::<ottla_open_transactions::OttlaOpenTransactions>(),
+    api::<ottla_restore::OttlaRestore>(),
     ottla_status::API,
 ];
 

@@ -32,6 +32,7 @@ pub mod ottla_open_transactions;
 pub mod ottla_presence;
 pub mod ottla_problems;
 pub mod ottla_raft;
+pub mod ottla_restore;
 pub mod ottla_status;
 pub mod ottla_usage;
 pub mod read_share_group_state;
@@ -105,6 +106,7 @@ static OWN: &[DeclaredApi] = &[
     api::<ottla_diagnosis::OttlaDiagnosisRequest>(),
     api::<ottla_missing_dirs::OttlaMissingDirsRequest>(),
     api::<ottla_open_transactions::OttlaOpenTransactionsRequest>(),
+    api::<ottla_restore::OttlaRestoreRequest>(),
     api::<ottla_raft::OttlaRaftRequest>().large(),
     api::<ottla_presence::OttlaPresenceRequest>().large(),
     api::<ottla_disks::OttlaDisksRequest>().large(),

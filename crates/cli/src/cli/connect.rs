@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use clap::Args;
+use ottla_protocol::declared::ottla_restore::RESTORING_CLIENT_ID;
 use thiserror::Error;
 
 use super::exit::{Exit, fail};
@@ -17,6 +18,7 @@ use crate::client::address::Address;
 use crate::client::{Client, ClientConfig, ClientError, Retry, still_trying};
 use crate::computation::spawn;
 use crate::config::Endpoint;
+use crate::metadata::internal_topic::FORCING_CLIENT_ID;
 
 /// The address without flag, variable and file.
 const DEFAULT_SERVER: &str = "localhost:9092";
@@ -44,9 +46,9 @@ pub(super) struct ConnectArgs {
     /// responds
     #[arg(long, value_name = "SECONDS", help_heading = HEADING)]
     wait: Option<u32>,
-    /// Whether the brokers are to accept changes that break an internal topic.
+    /// A client id for which the brokers make an exception.
     #[arg(skip)]
-    is_forced: bool,
+    client_id: Option<&'static str>,
 }
 
 impl ConnectArgs {
@@ -64,9 +66,18 @@ impl ConnectArgs {
         self.command_config.as_deref()
     }
 
+    /// If `is_forced`, the brokers accept changes that break an internal topic.
     pub(super) fn forcing(&self, is_forced: bool) -> Self {
         Self {
-            is_forced,
+            client_id: is_forced.then_some(FORCING_CLIENT_ID),
+            ..self.clone()
+        }
+    }
+
+    /// The brokers take the records as they are, whatever the topic's configs say.
+    pub(super) fn restoring(&self) -> Self {
+        Self {
+            client_id: Some(RESTORING_CLIENT_ID),
             ..self.clone()
         }
     }
@@ -288,9 +299,7 @@ fn config(args: &ConnectArgs) -> Result<ClientConfig, CommandError> {
             ))
         })?;
     }
-    if args.is_forced {
-        config.client_id = crate::metadata::internal_topic::FORCING_CLIENT_ID;
-    }
+    config.client_id = args.client_id.unwrap_or(config.client_id);
     for warning in config.warnings() {
         eprintln!("ottla: warning: {}", printable(warning));
     }

@@ -71,9 +71,10 @@ fn restore(args: &RestoreArgs) -> Result<Exit, Failure> {
     {
         let from = Offset(args.from_offset.unwrap_or(0));
         let source = source::Source::read_replica(&args.backup, name, from)?;
-        return Ok(connect::run(&args.common.connect, async |client| {
-            topic::run(&client, &source, args).await
-        }));
+        return Ok(connect::run(
+            &args.common.connect.restoring(),
+            async |client| topic::run(&client, &source, args).await,
+        ));
     }
     if args.from_offset.is_some() {
         let what = "--from-offset needs a stray or the directory of a replica, not a backup";
@@ -100,9 +101,10 @@ fn restore(args: &RestoreArgs) -> Result<Exit, Failure> {
         }
         Some(name) => {
             let source = source::Source::read(&backup, name, &args.partitions)?;
-            Ok(connect::run(&args.common.connect, async |client| {
-                topic::run(&client, &source, args).await
-            }))
+            Ok(connect::run(
+                &args.common.connect.restoring(),
+                async |client| topic::run(&client, &source, args).await,
+            ))
         }
     }
 }

@@ -6,7 +6,6 @@ use std::pin::pin;
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::connect::{CommandError, INTERRUPTED};
 use super::surroundings;
@@ -38,12 +37,6 @@ pub(super) fn listen() -> io::Result<Shutdown> {
         }
     });
     Ok(shutdown)
-}
-
-/// From now on, the process continues if its terminal is closed. That is for a command that has something to undo.
-pub(super) fn ignore_hangup() -> io::Result<()> {
-    // Tokio never removes a handler.
-    signal(SignalKind::hangup()).map(drop)
 }
 
 /// For a command that blocks its thread: while the result exists, a signal ends the process with this message.

@@ -21,7 +21,7 @@ const BYTES: usize = 100 << 20;
 const RATIO: usize = 64;
 
 /// The default of `max.decompressed.message.bytes`.
-const ANY_RECORD: usize = 2_147_483_639;
+pub(super) const ANY_RECORD: usize = 2_147_483_639;
 
 /// Held while a batch is checked that may take more than a quarter of the memory for decompression.
 static LARGE_BATCH: Mutex<()> = Mutex::new(());

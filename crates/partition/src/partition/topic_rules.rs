@@ -11,7 +11,7 @@ use ottla_tiering::Tier;
 use crate::config::mirror_topic::Mirror;
 use crate::config::schema_validation::SchemaValidation;
 use crate::config::{self, BrokerConfig, CompressionType, TopicConfig};
-use crate::partition::decompressed_limit::DecompressedLimit;
+use crate::partition::decompressed_limit::{ANY_RECORD, DecompressedLimit};
 use crate::partition::remote_log::RemoteRules;
 use crate::partition::retention_rules::RetentionRules;
 use crate::quota::ThrottledReplicas;
@@ -130,6 +130,28 @@ impl TopicRules {
             codec: self.codec,
             now,
             produce_version: version,
+        }
+    }
+
+    /// The `rules` for records from a backup, which were valid once and keep their timestamps. A batch of several
+    /// records can be split, so its limit stays.
+    #[cold]
+    pub fn lift_for_restore(&self, rules: BatchRules, is_one_record: bool) -> BatchRules {
+        let max_message_bytes = if is_one_record {
+            self.max_message_bytes.max(self.log.segment_bytes as usize)
+        } else {
+            self.max_message_bytes
+        };
+        BatchRules {
+            max_message_bytes,
+            max_record_bytes: (self.decompressed_limit)
+                .of_record(ANY_RECORD, self.max_message_bytes)
+                .max(rules.max_record_bytes),
+            timestamp_type: TimestampType::CreateTime,
+            timestamp_before_max_ms: i64::MAX,
+            timestamp_after_max_ms: i64::MAX,
+            require_keys: false,
+            ..rules
         }
     }
 

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_restore::RESTORING_CLIENT_ID;
 use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_protocol::record::{BatchHeader, ValidBatch, Validation};
 
@@ -9,6 +10,7 @@ use super::{ACKS_ALL, Failure, Position, Schemas, TopicProduce};
 use crate::config::dynamic::topic_config;
 use crate::partition::Partition;
 use crate::partition::verification::VerificationGuard;
+use crate::security::{Operation, Resource};
 
 /// A batch that has passed validation, with the conditions of its append.
 pub(super) struct Validated {
@@ -32,13 +34,18 @@ impl TopicProduce<'_> {
         schemas: &Schemas<'_>,
         now: Timestamp,
     ) -> Result<Validated, Failure> {
+        let is_restore = self.is_restore();
         let (rules, limit, schema_validation) = {
             let of_topic = partition.rules();
-            let rules = of_topic.batch_rules(self.version, now, sent.len());
+            let mut rules = of_topic.batch_rules(self.version, now, sent.len());
+            if is_restore {
+                let is_one_record = header.is_some_and(|it| it.records_count() == 1);
+                rules = of_topic.lift_for_restore(rules, is_one_record);
+            }
             (
                 rules,
                 of_topic.decompressed_limit,
-                of_topic.schema_validation,
+                of_topic.schema_validation.filter(|_| !is_restore),
             )
         };
         let is_conditional = self.broker.config().is_schema_topic(&self.topic.name);
@@ -106,6 +113,13 @@ impl TopicProduce<'_> {
             return Err(ResponseError::InvalidTopicException);
         }
         Ok(())
+    }
+
+    /// Whether the records come from a backup, and their producer could lift the topic's rules for them anyway.
+    fn is_restore(&self) -> bool {
+        let topic = Resource::Topic(&self.topic.name);
+        self.context.client() == RESTORING_CLIENT_ID
+            && (self.broker).authorize_quietly(self.context, Operation::AlterConfigs, topic)
     }
 
     /// Whether another broker sends the dead letters of a share group. They are exempt from schema validation, like those

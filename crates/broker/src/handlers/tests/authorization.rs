@@ -642,6 +642,15 @@ async fn open_transactions_are_for_brokers() {
 }
 
 #[tokio::test]
+async fn only_those_who_may_alter_the_rules_of_a_topic_are_exempt_from_them() {
+    let topic = TOPIC.to_owned();
+    let request = ottla_protocol::declared::ottla_restore::OttlaRestoreRequest { topic };
+    let needs = [(AlterConfigs, Topic(TOPIC))];
+    let denied = E::TopicAuthorizationFailed;
+    check(0, request, &needs, denied, |it| it.error_code).await;
+}
+
+#[tokio::test]
 async fn missing_directories_are_for_those_who_may_alter_the_cluster() {
     for gives_up in [false, true] {
         let request =

@@ -87,7 +87,7 @@ fn produce_leaves_out_a_line_that_a_signal_has_cut_off() {
 }
 
 #[test]
-fn a_restore_outlasts_its_terminal_and_says_how_to_undo_its_changes() {
+fn a_restore_that_is_killed_leaves_the_rules_of_its_topic_in_force() {
     let broker = Broker::with_faults();
     broker.ok("topic create t -p 1", "");
     broker.ok("produce t", "no key\n");
@@ -109,18 +109,18 @@ fn a_restore_outlasts_its_terminal_and_says_how_to_undo_its_changes() {
     let line = format!("restore {backups} --topic t --as copy");
 
     let restore = broker.follow(&line);
-    restore.comes_to_say(&format!("run `ottla topic alter copy {compact}`"));
     restore.comes_to_say("fewer replicas are in sync");
-    restore.gets(Signal::SIGHUP);
     restore.ends_on(Signal::SIGINT, "(records written: 0)");
 
     let killed = broker.follow(&line);
-    killed.comes_to_say("then set back to compact");
     killed.comes_to_say("fewer replicas are in sync");
     drop(killed);
-    broker
-        .follow(&line)
-        .comes_to_say("warning: copy is not compacted");
+    broker.fault("remove 1");
+    let (code, _, errors) = broker.run(&["produce", "copy"], b"another\n");
+    assert!(code == 1 && errors.contains("key"), "{errors}");
+    let (code, _, errors) = broker.run(&Vec::from_iter(line.split(' ')), b"");
+    assert_eq!(code, 0, "{errors}");
+    assert_eq!(broker.ok("consume copy", ""), "no key\n");
 }
 
 #[test]

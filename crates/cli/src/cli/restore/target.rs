@@ -1,8 +1,9 @@
-//! The topic into which records are restored: it is created or checked, and made to accept them as they are.
+//! The topic into which records are restored: it is created or checked, to be sure that it takes them as they are.
 
 use std::collections::BTreeMap;
 
 use ottla_config::key_name;
+use ottla_protocol::declared::ottla_restore::OttlaRestoreRequest;
 use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
@@ -12,9 +13,8 @@ use super::demand::Demand;
 use super::records;
 use super::source::Source;
 use crate::cli::configs::{self, Change, OF_TOPIC, TOPIC};
-use crate::cli::connect::{CommandError, notice};
+use crate::cli::connect::CommandError;
 use crate::cli::place::{self, Place};
-use crate::cli::signals;
 use crate::cli::topic::{TIMEOUT_MS, creatable_config, wait_for_partitions};
 use crate::client::record_counts::Tail;
 use crate::client::{Client, ClientError, PATIENCE, Retry, check, is_unknown, topic_name};
@@ -25,21 +25,18 @@ use crate::telemetry::log::rfc3339;
 const NO_LIMIT: &str = "9223372036854775807";
 const RETENTION: &str = "retention.ms";
 const POLICY: &str = key_name!("cleanup.policy");
+const SEGMENT: &str = key_name!("segment.bytes");
 /// The configs that limit the size of a batch.
-const BATCH_LIMITS: [&str; 2] = [key_name!("max.message.bytes"), key_name!("segment.bytes")];
+const BATCH_LIMITS: [&str; 2] = [key_name!("max.message.bytes"), SEGMENT];
 
 /// A topic that is ready for the records.
 pub(super) struct Target {
-    name: String,
     /// The end offsets before the restore.
     pub(super) ends: BTreeMap<TopicPartition, Offset>,
-    /// The configs to change while records are written, and the changes that undo this.
-    lifted: Vec<Change>,
-    reset: Vec<Change>,
 }
 
 impl Target {
-    /// A topic that exists is not changed yet.
+    /// A topic that exists is not changed.
     pub(super) async fn prepare(
         client: &Client,
         source: &Source,
@@ -109,113 +106,70 @@ impl Target {
         let compression_type = configs::value(&configs, key_name!("compression.type"));
         let mut demand = Demand::new(limit.unwrap_or(usize::MAX), compression_type);
         records::survey(&source.logs, &mut demand).await?;
-        let lifted = obstacles(&configs, &demand, times, now);
-        let reset = lifted.iter().map(|(key, _)| {
-            let is_own = |one: &&DescribeConfigsResourceResult| {
-                *one.name == **key && one.config_source == OF_TOPIC
-            };
-            let old = configs
-                .iter()
-                .find(is_own)
-                .and_then(|one| one.value.as_deref());
-            (key.clone(), old.map(str::to_owned))
-        });
-        let target = Self {
-            name: name.to_owned(),
-            ends,
-            reset: reset.collect(),
-            lifted,
-        };
-        target.check_allowed(client).await?;
-        check_compaction(source, name, &configs);
-        Ok(target)
-    }
-
-    /// Fails with advice if the cluster would refuse the changes that the records need.
-    async fn check_allowed(&self, client: &Client) -> Result<(), CommandError> {
-        if self.lifted.is_empty() {
-            return Ok(());
-        }
-        let name = &self.name;
-        let resource = (name.clone(), self.lifted.clone());
-        let checked = configs::validate(&*client.any().await?, TOPIC, &[resource]).await;
-        checked.map_err(|error| {
-            CommandError::Failed(format!(
-                "{error}\nno record is written: {name} takes them only after `{}`\nafter the restore, undo that with `{}`",
-                alter_command(name, &self.lifted),
-                self.reset_command()
-            ))
-        })
-    }
-
-    /// The command that does the same as [`Self::reset_configs`].
-    pub(super) fn reset_command(&self) -> String {
-        alter_command(&self.name, &self.reset)
-    }
-
-    /// Changes the configs that would refuse the records or overwrite their timestamps, and waits until the leaders know it.
-    pub(super) async fn accept_records(&self, client: &Client) -> Result<(), CommandError> {
-        if self.lifted.is_empty() {
-            return Ok(());
-        }
-        signals::ignore_hangup()?;
-        let name = &self.name;
-        for (key, old) in &self.reset {
-            let old = old.as_deref().unwrap_or("its default");
-            eprintln!(
-                "To keep the records as they were, {key} of {name} is changed until the end, and then set back to {old}."
-            );
-        }
-        eprintln!("If this command is killed, run `{}`.", self.reset_command());
-        if self.lifted.iter().any(|(key, _)| key == POLICY) {
+        let obstacles = obstacles(&configs, &demand, times, now);
+        check_exempt(client, name, &configs, &obstacles).await?;
+        if obstacles.iter().any(|(key, _)| key == POLICY) {
             eprintln!("Some records have no key. Compaction will delete them.");
         }
-        alter(client, name, &self.lifted).await?;
-        let mut leaders = Vec::new();
-        for leader in client
-            .leaders(std::slice::from_ref(name))
-            .await?
-            .into_values()
-        {
-            if !leaders.contains(&leader) {
-                leaders.push(leader);
-            }
-        }
-        let mut retry = Retry::within(PATIENCE);
-        while let Some(&leader) = leaders.last() {
-            let known = configs::of(&*client.broker(leader).await?, TOPIC, name).await?;
-            let is_known = |(key, value): &Change| configs::value(&known, key) == value.as_deref();
-            if self.lifted.iter().all(is_known) {
-                leaders.pop();
-            } else {
-                let what = format!("broker {} does not take the configs of {name}", leader.0);
-                retry.after(ClientError::NotAvailable(what)).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Undoes [`Self::accept_records`].
-    pub(super) async fn reset_configs(&self, client: &Client) -> Result<(), ClientError> {
-        match self.reset.is_empty() {
-            true => Ok(()),
-            false => alter(client, &self.name, &self.reset).await,
-        }
+        Ok(Self { ends })
     }
 }
 
-/// Warns if the topic was compacted and is not now, which a killed restore can leave behind.
-fn check_compaction(source: &Source, name: &str, configs: &[DescribeConfigsResourceResult]) {
-    let is_compacted = configs::value(configs, POLICY).is_some_and(|it| it.contains("compact"));
-    if let Some(policy) = source.configs.get(POLICY)
-        && policy.contains("compact")
-        && !is_compacted
-    {
-        notice(&format!(
-            "warning: {name} is not compacted, but the topic in the backup is. If an earlier restore was killed, check \
-             the configs of {name}, and run `ottla topic alter {name} --config {POLICY}={policy}`"
-        ));
+/// Fails with advice unless all brokers exempt the restore from the `obstacles` among the topic's `configs`.
+async fn check_exempt(
+    client: &Client,
+    name: &str,
+    configs: &[DescribeConfigsResourceResult],
+    obstacles: &[Change],
+) -> Result<(), CommandError> {
+    if obstacles.is_empty() {
+        return Ok(());
     }
+    let (reason, changes) = match ask_for_exemption(client, name).await {
+        Ok(()) => match obstacles.iter().find(|(key, _)| key == SEGMENT) {
+            Some(change) => (
+                "a record is larger than a segment".to_owned(),
+                std::slice::from_ref(change),
+            ),
+            None => return Ok(()),
+        },
+        Err(ClientError::Unsupported { .. }) => {
+            let reason = "not all brokers can exempt a restore from the configs of a topic";
+            (reason.to_owned(), obstacles)
+        }
+        Err(error) if error.code().is_some() => (error.to_string(), obstacles),
+        Err(error) => return Err(error.into()),
+    };
+    let reset = changes.iter().map(|(key, _)| {
+        let own = configs
+            .iter()
+            .find(|it| *it.name == **key && it.config_source == OF_TOPIC);
+        (
+            key.clone(),
+            own.and_then(|it| it.value.as_deref()).map(str::to_owned),
+        )
+    });
+    Err(CommandError::Failed(format!(
+        "{reason}\nno record is written: {name} takes them only after `{}`\nafter the restore, undo that with `{}`",
+        alter_command(name, changes),
+        alter_command(name, &Vec::from_iter(reset))
+    )))
+}
+
+/// Any broker can become a leader during the restore.
+async fn ask_for_exemption(client: &Client, name: &str) -> Result<(), ClientError> {
+    let request = OttlaRestoreRequest {
+        topic: name.to_owned(),
+    };
+    let attempt = async || {
+        for broker in client.metadata(Some(&[]), false).await?.brokers {
+            let connection = client.broker(broker.node_id).await?;
+            let code = connection.call(&request, 0).await?.error_code;
+            check(code, None, format!("AlterConfigs on topic {name}"))?;
+        }
+        Ok::<_, ClientError>(())
+    };
+    Retry::within(PATIENCE).run(attempt).await
 }
 
 fn alter_command(name: &str, changes: &[Change]) -> String {
@@ -276,7 +230,7 @@ fn size(configs: &[DescribeConfigsResourceResult], key: &str) -> Option<usize> {
     number(configs, key)?.try_into().ok()
 }
 
-/// The changes without which the broker would refuse records, or overwrite timestamps from these `times`.
+/// The changes without which a broker would refuse these records from an ordinary producer, or overwrite their `times`.
 fn obstacles(
     configs: &[DescribeConfigsResourceResult],
     demand: &Demand,

@@ -8,9 +8,9 @@ use serde_json::json;
 use super::source::Source;
 use super::target::Target;
 use super::{RestoreArgs, records};
-use crate::cli::connect::{CommandError, notice};
+use crate::cli::connect::CommandError;
 use crate::cli::exit::Exit;
-use crate::cli::signals::{self, GRACE, SHORT_GRACE};
+use crate::cli::signals::{self, SHORT_GRACE};
 use crate::cli::table::Table;
 use crate::client::producer::Producer;
 use crate::client::{Client, OffsetSpec, topic_partition};
@@ -42,20 +42,12 @@ pub(super) async fn run(
     let mut counts = Vec::new();
     let mut producer = None;
     let write = Box::pin(async {
-        target.accept_records(client).await?;
         let producer = producer.insert(Producer::new(client, name, Compression::None).await?);
         records::write(producer, &source.logs, &mut counts).await
     });
     let written = signals::or_interrupted(&shutdown, write).await;
     if let Some(producer) = producer.as_mut().filter(|_| shutdown.is_requested()) {
         signals::with_grace(&shutdown, SHORT_GRACE, producer.abandon()).await;
-    }
-    let reset = signals::with_grace(&shutdown, GRACE, target.reset_configs(client)).await;
-    if !matches!(reset, Some(Ok(()))) {
-        notice(&format!(
-            "the configs of {name} may not be set back: run `{}`",
-            target.reset_command()
-        ));
     }
     if let Err(error) = written {
         let count = producer.map_or(0, |it| it.written().records);
@@ -73,9 +65,6 @@ pub(super) async fn run(
             _ => CommandError::Failed(what),
         });
     }
-    reset.ok_or_else(|| {
-        CommandError::Interrupted("interrupted after all records were written".to_owned())
-    })??;
     let names = std::slice::from_ref(name);
     let ends = client.current_offsets(names, OffsetSpec::Latest);
     let ends = signals::with_grace(&shutdown, SHORT_GRACE, ends).await;
