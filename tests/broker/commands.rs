@@ -923,3 +923,26 @@ async fn a_restore_is_exempt_from_the_rules_of_a_topic_only_if_it_may_alter_them
     let code = client.produce("guarded", 0, batch).await.error_code;
     assert_eq!(code, ResponseError::MessageTooLarge.code());
 }
+
+#[tokio::test]
+async fn the_backup_of_a_recreated_topic_has_to_be_named() {
+    let broker = TestBroker::start().await;
+    let shell = Shell::new(&broker);
+    let upload = "mkdir -p store; ottla backup file://$PWD/store";
+    shell
+        .ok(&format!("seq 100 | ottla produce t; {upload}"))
+        .await;
+    let older = shell.back_up("").await;
+    shell.ok("ottla topic delete t").await;
+    shell
+        .ok(&format!("seq 3 | ottla produce t; {upload}"))
+        .await;
+    shell.back_up("").await;
+    for place in ["backups", "file://$PWD/store"] {
+        let line = format!("ottla restore {place} --topic t --as u");
+        shell.fails(&line, 78, "deleted and created again").await;
+    }
+    let line = format!("ottla restore {} --topic t --as u", older.display());
+    shell.ok(&line).await;
+    assert_eq!(shell.records("u").await.len(), 100);
+}

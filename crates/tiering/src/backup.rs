@@ -14,9 +14,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
-use ottla_protocol::ids::Timestamp;
+use ottla_protocol::ids::{Timestamp, TopicId};
 use ottla_storage::backup::{Backup, BackupLog, Incarnation};
 use ottla_storage::fs::{EntryKind, OpenMode, write_all_at};
+use ottla_storage::log_dir::DirName;
 use ottla_storage::{Fs, LeaderEpochs, OsFs, leader_epoch, partition_metadata};
 use serde_json::{Value, json};
 
@@ -200,20 +201,42 @@ pub fn incarnation(store: &dyn Store, key: &str) -> io::Result<Incarnation> {
 
 /// As [`incarnation`], for the backup in `folder` that has these objects.
 fn incarnation_in(store: &dyn Store, folder: &str, objects: &[Object]) -> io::Result<Incarnation> {
-    Incarnation::read(&|wanted| {
-        for object in objects {
-            let mut position = 0;
-            for (name, size, _) in &object.files {
-                if name == wanted && (1..SMALL).contains(size) {
-                    let (mut bytes, range) = (Vec::new(), position..position + size);
-                    store.get(&object.key(folder), range, &mut Sink::Memory(&mut bytes))?;
-                    return Ok(Some(bytes));
-                }
-                position += size;
+    Incarnation::read(&|wanted| read_small(store, folder, objects, &|name| name == wanted))
+}
+
+/// The id of `topic` in the backup with this key, if it has a partition of that topic.
+pub fn topic_id(store: &dyn Store, key: &str, topic: &str) -> io::Result<Option<TopicId>> {
+    let folder = key.rsplit_once('/').map_or("", |(folder, _)| folder);
+    let is_wanted = |path: &str| {
+        let mut names = path.rsplit('/');
+        names.next() == Some(partition_metadata::FILE_NAME)
+            && matches!(names.next().map(DirName::parse), Some(DirName::Log(it)) if it.topic == topic)
+    };
+    let objects = read_index(store, key)?;
+    let bytes = read_small(store, &format!("{folder}/"), &objects, &is_wanted)?;
+    Ok(bytes.and_then(|it| partition_metadata::parse(&String::from_utf8_lossy(&it))))
+}
+
+/// The first small file in `objects` whose path is wanted.
+fn read_small(
+    store: &dyn Store,
+    folder: &str,
+    objects: &[Object],
+    is_wanted: &dyn Fn(&str) -> bool,
+) -> io::Result<Option<Vec<u8>>> {
+    for object in objects {
+        let mut position = 0;
+        for (name, size, _) in &object.files {
+            if is_wanted(name) && (1..SMALL).contains(size) {
+                let mut bytes = Vec::new();
+                let range = position..position + size;
+                store.get(&object.key(folder), range, &mut Sink::Memory(&mut bytes))?;
+                return Ok(Some(bytes));
             }
+            position += size;
         }
-        Ok(None)
-    })
+    }
+    Ok(None)
 }
 
 /// Remove the segments from a backup that its own metadata and `store` show to be in the tier, of the topics for which

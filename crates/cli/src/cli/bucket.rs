@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_config::key_name;
+use ottla_protocol::ids::TopicId;
 use ottla_storage::OsFs;
 use ottla_storage::backup::{Backup, read_only_tier};
 use ottla_tiering::owner::{Node, OWN_FOLDER};
@@ -150,6 +151,13 @@ impl Bucket {
     /// The URLs of the backups, the oldest first.
     pub(super) fn list(&self) -> io::Result<Vec<String>> {
         Ok(self.keys()?.iter().map(|key| self.url(key)).collect())
+    }
+
+    /// The id of `topic` in each backup that has the topic and can be read.
+    pub(super) fn topic_ids(&self, topic: &str) -> io::Result<Vec<TopicId>> {
+        let keys = self.keys()?.into_iter();
+        let ids = keys.filter_map(|key| backup::topic_id(&*self.store, &key, topic).ok()?);
+        Ok(ids.collect())
     }
 
     /// Download the newest backup to the directory that `place` makes. Returns its URL, and that directory.

@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use ottla_protocol::ids::Offset;
+use ottla_protocol::ids::{Offset, TopicId};
 use ottla_storage::backup::{Backup, Incarnation};
 use ottla_storage::log_dir::in_use;
-use ottla_storage::{Fs, OsFs};
+use ottla_storage::{Fs, OsFs, partition_metadata};
 
 use super::bucket::Bucket;
 use super::connect::{self, Common};
@@ -89,6 +89,10 @@ fn restore(args: &RestoreArgs) -> Result<Exit, Failure> {
         || near
             .as_ref()
             .is_some_and(|dir| !matches!(in_use(dir), Ok(None)));
+    if let (Some(bucket), Some(topic)) = (&bucket, &args.topic) {
+        let ids = bucket.topic_ids(topic).map_err(unreadable)?;
+        check_one_topic(&args.backup.display(), topic, ids.into_iter())?;
+    }
     let place = || Download::near(near.as_deref(), may_be_running);
     let downloaded = bucket.map(|bucket| bucket.download(&place)).transpose()?;
     let place = downloaded.as_ref().map(|(_, dir)| dir.path());
@@ -151,6 +155,10 @@ fn newest(dir: &Path, topic: Option<&str>) -> Result<Backup, Failure> {
         );
         return Err((Exit::Config, what));
     }
+    if let Some(topic) = topic {
+        let ids = backups.iter().filter_map(|it| topic_id_in(it, topic));
+        check_one_topic(&shown, topic, ids)?;
+    }
     while let Some(backup) = backups.pop() {
         let has_records = || {
             let logs = backup.logs(&OsFs, topic).map_err(unreadable);
@@ -166,6 +174,31 @@ fn newest(dir: &Path, topic: Option<&str>) -> Result<Backup, Failure> {
         topic.unwrap_or_default()
     );
     Err((Exit::Failure, what))
+}
+
+/// The id of `topic`, if the backup has records of it.
+fn topic_id_in(backup: &Backup, topic: &str) -> Option<TopicId> {
+    let logs = backup.logs(&OsFs, Some(topic)).ok()?;
+    let log = logs.iter().find(|log| log.start < log.end)?;
+    let text = std::fs::read_to_string(log.dir.join(partition_metadata::FILE_NAME));
+    partition_metadata::parse(&text.ok()?)
+}
+
+/// After a topic was deleted and created again, the newest backup lacks the records that were deleted.
+fn check_one_topic(
+    place: &dyn std::fmt::Display,
+    topic: &str,
+    mut ids: impl Iterator<Item = TopicId>,
+) -> Result<(), Failure> {
+    let first = ids.next();
+    if ids.all(|id| Some(id) == first) {
+        return Ok(());
+    }
+    let what = format!(
+        "{place} has backups from before and after topic {topic} was deleted and created again: name one of those that \
+         `ottla backup list` shows"
+    );
+    Err((Exit::Config, what))
 }
 
 /// The reason for refusing a backup.
