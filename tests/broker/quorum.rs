@@ -520,7 +520,7 @@ fn backups_leave_the_raft_files_out_and_bring_a_cluster_back() {
     stop(&mut nodes);
     assert!(
         nodes[1]
-            .offline("quorum recover --execute")
+            .offline("quorum recover --execute --transactions abort")
             .unwrap()
             .contains("no Raft files")
     );

@@ -393,9 +393,7 @@ class Operations:
             assert found, f"quorum recover prints no offset on node {number}: {printed}"
             return int(found[1])
         survivor = max(self.nodes.voters, key=end_of_metadata)
-        # A controller cannot tell that the brokers were restored too.
-        choice = [] if survivor in self.nodes.brokers else ["--transactions", "abort"]
-        self.nodes.local_command(survivor, "quorum", "recover", "--execute", *choice)
+        self.nodes.local_command(survivor, "quorum", "recover", "--execute", "--transactions", "abort")
         others = self.nodes.nodes.keys() - {survivor}
         for number in others:
             self.nodes.local_command(number, "quorum", "leave")

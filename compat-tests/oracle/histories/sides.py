@@ -215,7 +215,7 @@ class OttlaSide(Side):
             list(pool.map(Started.stop, self.nodes.values()))
         for number, folder in self.backups().items():
             self.on_files(number, "restore", folder)
-        self.on_files(NODES[0], "quorum", "recover", "--execute")
+        self.on_files(NODES[0], "quorum", "recover", "--execute", "--transactions", "abort")
         for number in NODES[1:]:
             self.on_files(number, "quorum", "leave")
         self.launch(NODES)

@@ -98,7 +98,11 @@ async fn no_transaction_outlasts_the_restore_of_backups_from_different_moments()
 
     nodes.iter_mut().for_each(Node::kill);
     nodes.iter().for_each(|node| run(node, "restore"));
-    nodes[2].offline("quorum recover --execute").unwrap();
+    let refusal = nodes[2].offline("quorum recover --execute").unwrap_err();
+    assert!(refusal.contains("--transactions"), "{refusal}");
+    nodes[2]
+        .offline("quorum recover --execute --transactions abort")
+        .unwrap();
     for node in &nodes[..2] {
         node.offline("quorum leave").unwrap();
     }
@@ -169,7 +173,13 @@ fn a_cluster_with_a_separate_controller_is_restored() {
         run(&nodes[0], "restore", of_controller).unwrap();
         run(&nodes[1], "restore", &of_broker).unwrap();
         // The controller's backup says nothing about the brokers. A repeated command keeps the last choice.
-        for (option, aborts) in [("", false), (" --transactions abort", true), ("", true)] {
+        let refusal = nodes[0].offline("quorum recover --execute").unwrap_err();
+        assert!(refusal.contains("--transactions"), "{refusal}");
+        for (option, aborts) in [
+            (" --transactions keep", false),
+            (" --transactions abort", true),
+            ("", true),
+        ] {
             let printed = nodes[0].offline(&format!("quorum recover --execute{option}"));
             assert_eq!(printed.unwrap().contains("will be aborted"), aborts);
             let state = fs::read(nodes[0].metadata_dir().join("quorum-state")).unwrap();
@@ -213,7 +223,7 @@ async fn a_restored_broker_reports_open_transactions_until_a_recovery_aborts_the
 
     nodes.iter_mut().rev().for_each(Node::stop);
     nodes[1].offline(&format!("restore {folder}")).unwrap();
-    recover(&mut nodes, "quorum recover --execute");
+    recover(&mut nodes, "quorum recover --execute --transactions keep");
     eventually(|| match nodes[1].ask("cluster status", "") {
         Err(status) if status.contains("open in the restored backup of t-0") => Ok(()),
         Ok(status) | Err(status) => Err(status),

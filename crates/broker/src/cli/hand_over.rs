@@ -168,6 +168,7 @@ fn exit_code(error: &HandOverError) -> Exit {
         | HandOverError::HasControllers(_)
         | HandOverError::InTrash(_)
         | HandOverError::IsStandalone
+        | HandOverError::TransactionsUndecided
         | HandOverError::OtherReplicas { .. }
         | HandOverError::NotEmpty(_) => Exit::Failure,
     }

@@ -75,6 +75,13 @@ pub enum HandOverError {
     /// The node is running.
     #[error("{0}: stop the node first, and keep it stopped")]
     Running(DataDirError),
+    /// A recovery of the quorum cannot tell whether the brokers were restored from backups.
+    #[error(
+        "this node cannot tell what to do with open transactions, so nothing has changed. Add `--transactions abort` if \
+         any broker was restored from a backup of a running cluster. Add `--transactions keep` if no broker was restored, \
+         or if the whole cluster was stopped for its backups"
+    )]
+    TransactionsUndecided,
     /// The node was killed, so its last changes may be missing.
     #[error(
         "the node was not stopped cleanly: start it once more, and stop it with SIGTERM or Ctrl-C"

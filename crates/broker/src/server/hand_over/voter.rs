@@ -86,8 +86,8 @@ pub(crate) fn recover_quorum(
         let mut recovery = None;
         match execute.then(|| StoppedNode::open(fs, config, now)) {
             Some(Ok(node)) => {
+                recovery = Some(recovery_of(&**fs, config, &node, is_restore)?);
                 give_up_witnesses(&**fs, config, &node.image)?;
-                recovery = Some(recovery_of(&**fs, config, &node, is_restore).map_err(io)?);
             }
             Some(Err(error)) if is_restore == Some(true) => return Err(error),
             // If its copy of the metadata cannot be read, the replicas wait.
@@ -109,8 +109,8 @@ pub(crate) fn recover_quorum(
     let end = node.image.provenance.last_contained_offset.0 + 1;
     let mut recovery = None;
     if execute {
+        recovery = Some(recovery_of(&**fs, config, &node, is_restore)?);
         give_up_witnesses(&**fs, config, &node.image)?;
-        recovery = Some(recovery_of(&**fs, config, &node, is_restore).map_err(io)?);
         let records = node.records();
         let log = node.log.hand_over(node.dirs.identity().voters(), records);
         // The mark comes first: without it, the snapshot would be that of a single node which has lost nothing.
@@ -129,21 +129,24 @@ fn recovery_of(
     config: &BrokerConfig,
     node: &StoppedNode,
     is_restore: Option<bool>,
-) -> std::io::Result<Recovery> {
+) -> Result<Recovery, HandOverError> {
     let dir = config.metadata_log_dir().join(METADATA_DIR);
+    let io = |error| io_failed(&dir, error);
     let provenance = &node.image.provenance;
     let epoch = provenance.last_contained_epoch;
-    let is_backup = restored::recognize(fs, node.dirs.log_dirs())?;
-    let unfinished = Recovery::read(fs, &dir)?.filter(|it| !it.is_claimed(epoch));
-    let found = unfinished.unwrap_or(Recovery {
-        epoch,
-        committed_end: provenance.last_contained_offset.plus(1),
-        // The backup of a controller says nothing about the partitions.
-        is_restore: is_backup && config.is_broker(),
-    });
+    let is_backup = restored::recognize(fs, node.dirs.log_dirs()).map_err(io)?;
+    let unfinished = Recovery::read(fs, &dir).map_err(io)?;
+    let unfinished = unfinished.filter(|it| !it.is_claimed(epoch));
+    // Only a broker that has kept its own logs shows that the cluster was not restored.
+    let default = (config.is_broker() && !is_backup).then_some(false);
+    let earlier = unfinished.map(|it| it.is_restore);
+    let is_restore = is_restore.or(earlier).or(default);
     Ok(Recovery {
-        is_restore: is_restore.unwrap_or(found.is_restore),
-        ..found
+        epoch: unfinished.map_or(epoch, |it| it.epoch),
+        committed_end: unfinished.map_or(provenance.last_contained_offset.plus(1), |it| {
+            it.committed_end
+        }),
+        is_restore: is_restore.ok_or(HandOverError::TransactionsUndecided)?,
     })
 }
 
