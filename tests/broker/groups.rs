@@ -160,7 +160,8 @@ async fn the_coordinator_starts_again_after_its_topic_is_deleted() {
         assert_eq!(a.sync(&[(&id, "all")]).await, (0, "all".into()));
         assert_eq!(a.commit(0, 5).await, 0);
         assert_eq!(committed(&mut client, "g", 0).await, 5);
-        client.delete_topic("__consumer_offsets").await;
+        let mut forcing = broker.client().await.named("ottla-force");
+        forcing.delete_topic("__consumer_offsets").await;
         assert_eq!(a.heartbeat().await, NOT_COORDINATOR);
     }
 }

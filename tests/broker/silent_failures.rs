@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_protocol::ResponseError;
 use ottla_protocol::declared::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::alter_configs_request::AlterConfigsResource;
@@ -175,17 +176,20 @@ async fn an_existing_topic_is_noted_only_if_it_has_too_few_partitions() {
 }
 
 #[tokio::test]
-async fn a_deleted_offsets_topic_is_reported_with_its_client() {
+async fn the_offsets_topic_is_deleted_only_by_force_and_then_reported() {
     let dir = tempfile::tempdir().unwrap();
     let broker = Node::on(OTTLA, dir.path()).started();
     GroupMember::new(Client::connect(broker.addr()).await, "g", 6_000).await;
     let mut operator = Client::connect(broker.addr()).await.named("operator");
-    let request =
-        DeleteTopicsRequest::default().with_topic_names(vec![topic_name("__consumer_offsets")]);
-    operator.call(5, &request.with_timeout_ms(10_000)).await;
+    let request = DeleteTopicsRequest::default()
+        .with_topic_names(vec![topic_name("__consumer_offsets")])
+        .with_timeout_ms(10_000);
+    let refused = operator.call(5, &request).await.responses[0].error_code;
+    assert_eq!(refused, ResponseError::PolicyViolation.code());
+    operator.named("ottla-force").call(5, &request).await;
     let status = broker.ask("cluster status", "").unwrap();
     assert!(
-        status.contains("client operator has deleted the internal topic __consumer_offsets"),
+        status.contains("client ottla-force has deleted the internal topic __consumer_offsets"),
         "{status}"
     );
 }

@@ -55,12 +55,10 @@ pub(super) fn refuse_deletion(
         if !is_named {
             return None;
         }
-        // Apache Kafka supports the deletion of the offsets topic, and tests it. Only `ottla topic delete` refuses that.
-        let is_allowed = is_forced(context) || topic == OFFSETS_TOPIC;
         let refusal = || {
             internal_topic::check_deletion(topic)
                 .err()
-                .filter(|_| !is_allowed)
+                .filter(|_| !is_forced(context))
         };
         let message = in_use(broker, topic).or_else(refusal)?;
         request.topic_names.retain(|other| *other != name);
