@@ -68,7 +68,10 @@ def logins(context: Context) -> None:
     mirror.equals(source, *names)
     source.commit("scram", "scram", 4)
     eventually(lambda: mirror.committed("scram", "scram")[0], 4, "the offset after the change of the password")
-    shown += mirror.ottla("mirror", "promote", "bearer") + str([mirror.configs(name) for name in names])
+    assert "may hide groups" in mirror.refused("mirror", "promote", "bearer")
+    allow(source, "bearer", "describe", "--group", "*")
+    assert "may hide topics" in mirror.refused("mirror", "promote", "bearer")
+    shown += mirror.ottla("mirror", "promote", "bearer", "--ignore-hidden") + str([mirror.configs(name) for name in names])
     assert set(mirror.status()) == {"scram", "plain"}
 
     mirror.broker.stop()

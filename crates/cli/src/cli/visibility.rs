@@ -6,13 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::messages::{DescribeTransactionsRequest, TransactionalId};
+use ottla_protocol::messages::{
+    DescribeGroupsRequest, DescribeTransactionsRequest, TransactionalId,
+};
 
 use super::acl::{self, PREFIXED};
 use super::configs::text;
 use super::connect::CommandError;
-use super::topic::name_of;
-use crate::client::{Client, ClientError};
+use crate::client::{Client, ClientError, group_id};
 use crate::metadata::topic_name;
 use crate::security::ResourceType;
 use crate::telemetry::problem::named;
@@ -22,22 +23,16 @@ const CHARACTERS: &str = "_-0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOP
 
 /// Fails unless the user may describe every topic.
 pub(super) async fn require_all_topics(client: &Client) -> Result<(), CommandError> {
-    let mut probes = read_probes(client, ResourceType::Topic, "topics").await?;
-    probes.retain(|name, _| topic_name::validate(name).is_ok());
-    if probes.is_empty() {
-        return Ok(());
-    }
-    let names = Vec::from_iter(probes.keys().cloned());
-    let topics = client.metadata(Some(&names), false).await?.topics;
-    let denied = ResponseError::TopicAuthorizationFailed.code();
-    let hidden = topics.iter().filter(|it| it.error_code == denied);
-    refuse("topics", &probes, hidden.map(name_of).min())
+    let probes = read_probes(client, ResourceType::Topic).await;
+    let probes = probes.map_err(|error| unreadable(error, "topics"))?;
+    refuse("topics", hidden_topics(client, probes).await?)
 }
 
 /// Fails unless the user may describe every transactional id.
 pub(super) async fn require_all_transactions(client: &Client) -> Result<(), CommandError> {
     let what = "transactional ids";
-    let probes = read_probes(client, ResourceType::TransactionalId, what).await?;
+    let probes = read_probes(client, ResourceType::TransactionalId).await;
+    let probes = probes.map_err(|error| unreadable(error, what))?;
     if probes.is_empty() {
         return Ok(());
     }
@@ -47,16 +42,54 @@ pub(super) async fn require_all_transactions(client: &Client) -> Result<(), Comm
     let denied = ResponseError::TransactionalIdAuthorizationFailed.code();
     let states = response.transaction_states.iter();
     let hidden = states.filter(|it| it.error_code == denied);
-    let hidden = hidden.map(|it| it.transactional_id.to_string());
-    refuse(what, &probes, hidden.min())
+    let hidden = hidden.filter_map(|it| probes.get(it.transactional_id.as_str()));
+    refuse(what, hidden.min().cloned())
+}
+
+/// What the source of a mirror hides from its user: groups, or topics if they matter. Such a user seldom may read the
+/// ACLs, and then only a name without an ACL of its own is tried.
+pub(super) async fn hidden_at_source(
+    source: &Client,
+    topics_matter: bool,
+) -> Result<Option<&'static str>, ClientError> {
+    let probes = match read_probes(source, ResourceType::Topic).await {
+        // Who may describe the cluster gets a list of all groups.
+        Ok(probes) => probes,
+        Err(error) if error.is_retriable() => return Err(error),
+        Err(_) if hides_groups(source).await? => return Ok(Some("groups")),
+        Err(_) => probes(&BTreeSet::new(), &BTreeSet::new()),
+    };
+    let is_hidden = topics_matter && hidden_topics(source, probes).await?.is_some();
+    Ok(is_hidden.then_some("topics"))
+}
+
+async fn hides_groups(client: &Client) -> Result<bool, ClientError> {
+    let request = DescribeGroupsRequest::default().with_groups(vec![group_id(&CHARACTERS[..1])]);
+    let groups = client.any().await?.call(&request, 5).await?.groups;
+    let denied = ResponseError::GroupAuthorizationFailed.code();
+    Ok(groups.iter().any(|it| it.error_code == denied))
+}
+
+/// Some topics that the user may not describe, in words.
+async fn hidden_topics(client: &Client, mut probes: Probes) -> Result<Option<String>, ClientError> {
+    probes.retain(|name, _| topic_name::validate(name).is_ok());
+    if probes.is_empty() {
+        return Ok(None);
+    }
+    let names = Vec::from_iter(probes.keys().cloned());
+    let topics = client.metadata(Some(&names), false).await?.topics;
+    let denied = ResponseError::TopicAuthorizationFailed.code();
+    let hidden = topics.iter().filter(|it| it.error_code == denied);
+    Ok(hidden
+        .filter_map(|it| probes.remove(it.name.as_ref()?.as_str()))
+        .min())
 }
 
 /// Names to ask for, each with the names that it stands for, in words.
 type Probes = BTreeMap<String, String>;
 
-fn refuse(what: &str, probes: &Probes, hidden: Option<String>) -> Result<(), CommandError> {
-    hidden.map_or(Ok(()), |name| {
-        let which = probes.get(&name).unwrap_or(&name);
+fn refuse(what: &str, hidden: Option<String>) -> Result<(), CommandError> {
+    hidden.map_or(Ok(()), |which| {
         Err(CommandError::Failed(format!(
             "this command needs Describe on all {what}, but the ACLs hide {which} from this user"
         )))
@@ -64,14 +97,12 @@ fn refuse(what: &str, probes: &Probes, hidden: Option<String>) -> Result<(), Com
 }
 
 /// There are none if the cluster has no authorizer.
-async fn read_probes(
-    client: &Client,
-    kind: ResourceType,
-    what: &str,
-) -> Result<Probes, CommandError> {
+async fn read_probes(client: &Client, kind: ResourceType) -> Result<Probes, ClientError> {
     let acls = match acl::of_type(client, kind as i8).await {
-        Ok(acls) => acls,
-        Err(error) => return without_acls(error, what),
+        Err(error) if error.code() == Some(ResponseError::SecurityDisabled) => {
+            return Ok(Probes::new());
+        }
+        acls => acls?,
     };
     let mut literals = BTreeSet::new();
     let mut prefixes = BTreeSet::new();
@@ -85,13 +116,13 @@ async fn read_probes(
     Ok(probes(&literals, &prefixes))
 }
 
-fn without_acls(error: ClientError, what: &str) -> Result<Probes, CommandError> {
-    match error.code() {
-        Some(ResponseError::SecurityDisabled) => Ok(Probes::new()),
-        Some(ResponseError::ClusterAuthorizationFailed) => Err(CommandError::Failed(format!(
+fn unreadable(error: ClientError, what: &str) -> CommandError {
+    if error.code() == Some(ResponseError::ClusterAuthorizationFailed) {
+        CommandError::Failed(format!(
             "this command needs Describe on the cluster, to check that no ACL hides {what}: {error}"
-        ))),
-        _ => Err(error.into()),
+        ))
+    } else {
+        error.into()
     }
 }
 

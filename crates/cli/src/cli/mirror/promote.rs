@@ -15,6 +15,7 @@ use super::selection::{Selection, at_source, names};
 use crate::cli::connect::{CommandError, notice};
 use crate::cli::exit::Exit;
 use crate::cli::table::{Table, report};
+use crate::cli::visibility;
 use crate::client::configs::{self, Change, TOPIC};
 use crate::client::{Client, ClientError, PATIENCE, Retry};
 use crate::config::mirror_source::pattern;
@@ -43,6 +44,9 @@ pub(in crate::cli) struct PromoteArgs {
     /// Regular expression for unmirrored topics that may stay on the source
     #[arg(long, value_name = "REGEX", value_parser = pattern, conflicts_with = "force")]
     ignore_topics: Option<Regex>,
+    /// Promote even if the source's ACLs may hide groups or topics from its user. Those stay behind unchecked
+    #[arg(long, conflicts_with = "force")]
+    ignore_hidden: bool,
     /// Fail over without contacting the source, when it is lost. Records may be missing, and open transactions are
     /// aborted
     #[arg(long)]
@@ -78,6 +82,9 @@ pub(super) async fn run(client: &Client, args: &PromoteArgs) -> Result<Exit, Com
             }
         })?;
     check_permissions(client, &names(&mirrors)).await?;
+    if !args.ignore_hidden {
+        check_nothing_is_hidden(&source, selection.topics.is_empty()).await?;
+    }
     let wanted = reports.selected_groups(&selection.name)?;
     let mut changes = topic_changes(client, &source, &names(&mirrors)).await?;
     changes.of_clusters(client, &source, false).await;
@@ -110,6 +117,18 @@ pub(super) async fn run(client: &Client, args: &PromoteArgs) -> Result<Exit, Com
             faults.join("; and ")
         ))),
     }
+}
+
+/// A hidden group would come here without its offsets, and a hidden topic would stay behind although it `moves_all`.
+async fn check_nothing_is_hidden(source: &Client, moves_all: bool) -> Result<(), CommandError> {
+    let look = async || visibility::hidden_at_source(source, moves_all).await;
+    let hidden = Retry::within(PATIENCE).run(look).await.map_err(at_source)?;
+    hidden.map_or(Ok(()), |what| {
+        Err(CommandError::Failed(format!(
+            "nothing was promoted: the source's ACLs may hide {what} from its user. Grant it Describe on all {what}, or \
+             add --ignore-hidden if `ottla mirror plan` shows all that have to move"
+        )))
+    })
 }
 
 async fn topic_changes(

@@ -11,6 +11,7 @@ use super::obstacle::{Ends, Obstacle, QUIET};
 use crate::cli::connect::notice;
 use crate::client::{Client, ClientError, topic_name, topic_partition};
 use crate::clock::{Clock, SystemClock};
+use crate::metadata::topic_name::OFFSETS_TOPIC;
 use crate::mirror::group_mismatch::{BothSides, Cause};
 use crate::mirror::source_group::{self, GroupOffsets};
 
@@ -89,6 +90,14 @@ impl<'a> GroupChecks<'a> {
     }
 
     async fn read(&self, cluster: &Client, ends: &Ends) -> Result<Groups, ClientError> {
+        let names = [OFFSETS_TOPIC.to_owned()];
+        let topics = cluster.metadata(Some(&names), false).await?.topics;
+        let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        if partitions.any(|it| it.leader_id.0 < 0) {
+            let what =
+                format!("groups may be missing: partitions of {OFFSETS_TOPIC} have no leader");
+            return Err(ClientError::NotAvailable(what));
+        }
         let mut listed = source_group::list_all(cluster).await?;
         listed.retain(|it| !self.is_ignored(&it.id));
         let (mut answers, mut errors) = source_group::offsets(cluster, &listed, false).await;
