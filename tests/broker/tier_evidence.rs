@@ -324,3 +324,31 @@ fn a_follower_rejoins_a_leader_whose_log_leaves_a_remote_segment_in_its_middle()
     nodes[1].kill();
     has_all_records(&nodes[0], "t");
 }
+
+#[test]
+fn a_default_that_a_topic_could_not_have_of_its_own_is_refused() {
+    let tier = TempDir::new().unwrap();
+    let node = single(&tier);
+    for configs in [
+        "tiered -c remote.storage.enable=true",
+        "delayed -c message.timestamp.type=LogAppendTime -c ottla.delivery.delay.ms=1h",
+    ] {
+        eventually(|| node.ask(&format!("topic create {configs}"), ""));
+    }
+    for (change, topic) in [
+        ("--set log.cleanup.policy=compact,delete", "tiered"),
+        ("--broker 1 --set log.cleanup.policy=compact", "tiered"),
+        ("--set log.retention.ms=1m", "delayed"),
+    ] {
+        let line = format!("cluster config --yes {change}");
+        let refusal = node.ask(&line, "").unwrap_err();
+        assert!(refusal.contains(&format!("{topic} inherits")), "{refusal}");
+    }
+    for line in [
+        "topic alter tiered -c cleanup.policy=delete",
+        "cluster config --yes --set log.cleanup.policy=compact,delete",
+        "produce tiered",
+    ] {
+        node.ask(line, "a\n").expect(line);
+    }
+}

@@ -54,6 +54,7 @@ pub mod snapshot;
 pub mod testing;
 #[doc(hidden)]
 pub mod tier_metadata;
+pub mod topic_defaults;
 pub mod voter;
 
 pub use crate::config::topic_name;

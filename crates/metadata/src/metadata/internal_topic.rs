@@ -106,7 +106,7 @@ pub fn check_configs(
 }
 
 /// The configs by which the topic of a coordinator loses records or is never cleaned, each with what it needs instead.
-fn retention_faults(
+pub(super) fn retention_faults(
     topic: &str,
     effective: &TopicConfig,
     own: &Configs,

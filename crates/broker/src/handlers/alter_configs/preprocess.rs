@@ -16,7 +16,7 @@ use crate::config::{self, BrokerConfig, dynamic_protection};
 use crate::handlers::{denied, mirror_topics, protected_topics};
 use crate::metadata::controller::{ApiError, RequestedConfig, broker_fault, form_fault};
 use crate::metadata::image::ConfigResourceType;
-use crate::metadata::schema_topic;
+use crate::metadata::{schema_topic, topic_defaults};
 use crate::request::{RequestContext, forwarded};
 use crate::security::tls::check_store_change_with;
 use crate::security::{Operation, Principal};
@@ -183,14 +183,13 @@ impl<'a> Preprocess<'a> {
                 .map_err(invalid);
             checked
                 .and_then(|()| self.check_cordon(current, &changes))
-                .and_then(|()| self.check_cleaner(name.is_empty(), current, &changes))
+                .and_then(|()| self.check_effects(name.is_empty(), current, &changes))
                 .err()
         })
     }
 
-    /// Refuse a change that leaves a thread of the log cleaner too little memory. A controller does not know how much a
-    /// broker has.
-    fn check_cleaner(
+    /// Refuse a change that makes the configs of a topic invalid, or leaves a thread of the log cleaner too little memory.
+    fn check_effects(
         &self,
         is_default: bool,
         current: &BTreeMap<String, String>,
@@ -208,17 +207,24 @@ impl<'a> Preprocess<'a> {
                 .get(name)
                 .is_some_and(|it| current.get(name) != Some(it))
         };
-        if self.broker.controller_server().is_some() || !CLEANER_MEMORY_KEYS.into_iter().any(is_new)
-        {
-            return Ok(());
-        }
         let metadata = self.broker.metadata();
         let image = metadata.image();
-        let mut layers = metadata.layers(&image, &());
+        let before = metadata.layers(&image, &());
+        let mut layers = before;
         if is_default {
             layers.cluster = &altered;
         } else {
             layers.broker = &altered;
+        }
+        // No rule concerns other defaults, and a pass over all topics takes time.
+        if changes.iter().any(|(name, _)| name.starts_with("log.")) {
+            computation::run_long(|| topic_defaults::check_change(&image, before, layers))
+                .map_err(|reason| ApiError::new(ResponseError::InvalidConfig, reason))?;
+        }
+        // A controller does not know how much memory a broker has.
+        if self.broker.controller_server().is_some() || !CLEANER_MEMORY_KEYS.into_iter().any(is_new)
+        {
+            return Ok(());
         }
         cleaner_fault(&layers).map_or(Ok(()), |fault| Err(invalid(fault)))
     }
