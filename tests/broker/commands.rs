@@ -946,3 +946,21 @@ async fn the_backup_of_a_recreated_topic_has_to_be_named() {
     shell.ok(&line).await;
     assert_eq!(shell.records("u").await.len(), 100);
 }
+
+#[tokio::test]
+async fn a_trim_survives_a_wrong_bit_in_its_checkpoint_and_so_do_the_other_records() {
+    let mut broker = TestBroker::start().await;
+    let mut shell = Shell::new(&broker);
+    shell
+        .ok("ottla topic create t -p 1; seq 1000 | ottla produce t; ottla topic trim t --before 100 --execute")
+        .await;
+    broker.stop().await;
+    let path = broker.data_dir().join("log-start-offset-checkpoint");
+    let intact = fs::read_to_string(&path).expect("a checkpoint");
+    let damaged = intact.replace("t 0 100", "t 0 900");
+    assert_ne!(damaged, intact);
+    fs::write(&path, damaged).expect("a checkpoint");
+    broker.run().await;
+    shell.address = broker.addr().to_string();
+    assert_eq!(shell.ok("ottla consume t").await.lines().count(), 900);
+}

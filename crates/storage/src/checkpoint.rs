@@ -11,6 +11,10 @@
 //! `recovery-point-offset-checkpoint`: everything below the offset is on disk. `log-start-offset-checkpoint`: log start
 //! offsets. `replication-offset-checkpoint`: high watermarks. `cleaner-offset-checkpoint`: start of the dirty part of
 //! compacted logs. Files are replaced atomically by rename.
+//!
+//! One wrong bit in a log start offset would delete records on all replicas. So that file has each entry a second time,
+//! with `##` after the topic, and the lower offset counts. No topic has such a name, so Apache Kafka ignores these lines.
+//! It also drops them when it writes the file, so they cannot hold back a start that it has moved.
 
 pub mod lost_records;
 pub mod partition_metadata;
@@ -35,6 +39,8 @@ pub(crate) const HIGH_WATERMARK_FILE: &str = "replication-offset-checkpoint";
 pub(crate) const CLEANER_FILE: &str = "cleaner-offset-checkpoint";
 
 const VERSION: &str = "0";
+/// Follows the topic in the copy of an entry. One wrong bit could turn a single character into a part of a valid name.
+const COPY_MARK: &str = "##";
 /// Larger files are rejected. This is enough for more than a million partitions with the longest topic names.
 const MAX_FILE: usize = 512 << 20;
 
@@ -143,15 +149,23 @@ pub(crate) fn write_offsets(
     file: &str,
     offsets: &Offsets,
 ) -> io::Result<()> {
-    let lines = offsets
-        .iter()
-        .map(|(tp, offset)| format!("{} {} {offset}", tp.topic, tp.partition));
-    write_atomically(fs, &dir.join(file), &format_checkpoint(lines))
+    let marks: &[&str] = if file == LOG_START_FILE {
+        &["", COPY_MARK]
+    } else {
+        &[""]
+    };
+    let lines = marks.iter().flat_map(|mark| {
+        (offsets.iter())
+            .map(move |(tp, offset)| format!("{}{mark} {} {offset}", tp.topic, tp.partition))
+    });
+    let text = format_checkpoint(Vec::from_iter(lines).into_iter());
+    write_atomically(fs, &dir.join(file), &text)
 }
 
 /// Parse a checkpoint file of offsets.
 pub fn parse_offsets(bytes: &[u8]) -> Result<Offsets, CheckpointError> {
     let mut offsets = Offsets::new();
+    let mut copies = Offsets::new();
     for line in parse_checkpoint(bytes)? {
         let mut fields = line.text.split_whitespace();
         let (Some(topic), Some(partition), Some(offset), None) =
@@ -159,13 +173,32 @@ pub fn parse_offsets(bytes: &[u8]) -> Result<Offsets, CheckpointError> {
         else {
             return Err(line.broken());
         };
+        let (topic, entries) = match topic.strip_suffix(COPY_MARK) {
+            Some(topic) => (topic, &mut copies),
+            None => (topic, &mut offsets),
+        };
         let tp = TopicPartition {
             topic: topic.to_owned(),
             partition: PartitionIndex(partition.parse().map_err(|_| line.broken())?),
         };
-        offsets.insert(tp, Offset(offset.parse().map_err(|_| line.broken())?));
+        entries.insert(tp, Offset(offset.parse().map_err(|_| line.broken())?));
+    }
+    if !copies.is_empty() && copies != offsets {
+        tracing::warn!(
+            "the entries of {LOG_START_FILE} differ from their copies, using the lower offsets"
+        );
+        keep_confirmed(&mut offsets, &copies);
     }
     Ok(offsets)
+}
+
+/// An entry without a copy may be that of another partition, whose name or number is damaged.
+fn keep_confirmed(offsets: &mut Offsets, copies: &Offsets) {
+    offsets.retain(|partition, offset| {
+        let copy = copies.get(partition);
+        copy.inspect(|copy| *offset = Offset::min(*offset, **copy))
+            .is_some()
+    });
 }
 
 #[cfg(test)]
@@ -187,12 +220,39 @@ mod tests {
         assert!(none.is_empty());
         let offsets = Offsets::from([(tp("a-b", 0), Offset(1042)), (tp("a-b", 1), Offset(17))]);
         write_offsets(&OsFs, dir.path(), LOG_START_FILE, &offsets).unwrap();
-        let text = std::fs::read_to_string(dir.path().join(LOG_START_FILE)).unwrap();
-        assert_eq!(text, "0\n2\na-b 0 1042\na-b 1 17\n");
+        write_offsets(&OsFs, dir.path(), RECOVERY_POINT_FILE, &offsets).unwrap();
+        let text = |file| std::fs::read_to_string(dir.path().join(file)).unwrap();
+        assert_eq!(text(RECOVERY_POINT_FILE), "0\n2\na-b 0 1042\na-b 1 17\n");
+        assert_eq!(
+            text(LOG_START_FILE),
+            "0\n4\na-b 0 1042\na-b 1 17\na-b## 0 1042\na-b## 1 17\n"
+        );
         assert_eq!(
             read_offsets(&OsFs, dir.path(), LOG_START_FILE).unwrap(),
             offsets
         );
+    }
+
+    #[test]
+    fn no_wrong_bit_raises_a_log_start_offset() {
+        let dir = tempfile::tempdir().unwrap();
+        let all = [(tp("b", 0), 100), (tp("b", 2), 7), (tp("c", 1), 53)];
+        for count in 1..=all.len() {
+            let entries = all[..count].iter();
+            let offsets = Offsets::from_iter(entries.map(|(tp, at)| (tp.clone(), Offset(*at))));
+            write_offsets(&OsFs, dir.path(), LOG_START_FILE, &offsets).unwrap();
+            let intact = std::fs::read(dir.path().join(LOG_START_FILE)).unwrap();
+            for bit in 0..intact.len() * 8 {
+                let mut damaged = intact.clone();
+                damaged[bit / 8] ^= 1 << (bit % 8);
+                for (partition, start) in parse_offsets(&damaged).unwrap_or_default() {
+                    let right = offsets.get(&partition).copied().unwrap_or_default();
+                    let is_of_no_topic = partition.topic.contains(|it: char| !it.is_alphanumeric());
+                    let text = String::from_utf8_lossy(&damaged);
+                    assert!(start <= right || is_of_no_topic, "{text}");
+                }
+            }
+        }
     }
 
     #[test]

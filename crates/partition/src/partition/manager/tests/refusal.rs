@@ -2,6 +2,7 @@
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::Offset;
+use ottla_storage::checkpoint::{Offsets, parse_offsets};
 use ottla_storage::fs::{OpenMode, read_small, write_atomically};
 
 use super::*;
@@ -51,8 +52,8 @@ fn tiered_topic() -> Vec<MetadataRecord> {
     [&topic("archive", 100)[..], &[tier("archive", true)]].concat()
 }
 
-fn starts(fs: &dyn Fs) -> Vec<u8> {
-    read_small(fs, Path::new(STARTS), 1 << 20).unwrap().unwrap()
+fn starts(fs: &dyn Fs) -> Offsets {
+    parse_offsets(&read_small(fs, Path::new(STARTS), 1 << 20).unwrap().unwrap()).unwrap()
 }
 
 #[test]
@@ -79,7 +80,7 @@ fn a_tiered_log_keeps_its_files_and_its_start_until_tiering_is_turned_off() {
         "{summary}"
     );
     assert_eq!(files(&*fs, ARCHIVE), before);
-    assert_eq!(starts(&*fs), START_AT_7);
+    assert_eq!(starts(&*fs), parse_offsets(START_AT_7).unwrap());
 
     manager.apply(&delta(&image, &[tier("archive", false)]));
     assert_eq!(
@@ -140,7 +141,7 @@ fn a_tiered_log_comes_back_from_the_trash_unchanged() {
     assert_eq!(manager.logs().notes(), []);
     manager.logs().close(1).unwrap();
     assert_eq!(files(&*fs, ARCHIVE), before);
-    assert_eq!(starts(&*fs), START_AT_7);
+    assert_eq!(starts(&*fs), parse_offsets(START_AT_7).unwrap());
 }
 
 #[test]

@@ -267,7 +267,7 @@ fn full_followers_delete_records_for_good_and_resume() {
         let disk = cluster.node(id).unwrap().disk.crash(0, 0);
         let file = Path::new("/data/log-start-offset-checkpoint");
         let saved = ottla_storage::fs::read_small(&disk, file, 100).unwrap();
-        assert_eq!(saved.unwrap(), b"0\n1\nt 0 3\n");
+        assert_eq!(saved.unwrap(), b"0\n2\nt 0 3\nt## 0 3\n");
         cluster.node(id).unwrap().manager.apply_retention();
         assert_eq!(cluster.replica(id).reader().size(), 0);
     }
