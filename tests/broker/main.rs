@@ -19,6 +19,7 @@ mod delegation_tokens;
 mod deposed_leader;
 mod disks;
 mod durability;
+mod erasure;
 mod fetch_limits;
 mod fetch_sessions;
 mod first_batches;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::key_name;
+use ottla_storage::Journal;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
@@ -37,6 +38,8 @@ const FLUSH_PERIOD: Duration = Duration::from_secs(1);
 const DIRS_PERIOD: Duration = Duration::from_secs(1);
 /// Interval between checks for new logs that the journal should take from their first write on.
 const MARK_PERIOD: Duration = Duration::from_secs(1);
+/// Pause between two writes that erase the journal, which leaves most of the disk's time to producers.
+const ERASE_PAUSE: Duration = Duration::from_millis(5);
 /// Interval between checks for offline partitions that are due for a retry.
 const OFFLINE_PERIOD: Duration = Duration::from_secs(1);
 /// Interval between checks for files that are due for deletion by `file.delete.delay.ms`.
@@ -74,6 +77,7 @@ pub fn start(broker: &Arc<Broker>) {
     job("journal marks", MARK_PERIOD, |partitions| {
         partitions.logs().mark_logs()
     });
+    erase_journals(broker);
     let partitions = Arc::clone(broker.partitions());
     scheduler::every_after(
         "checkpoint",
@@ -141,6 +145,23 @@ pub fn start(broker: &Arc<Broker>) {
     moves::start(broker, assignments_manager::start(broker));
     returning_topics::start(broker);
     state_budget::start(broker);
+}
+
+/// Starts a job for each data directory, so that a slow disk does not delay the others.
+fn erase_journals(broker: &Broker) {
+    for journal in broker.partitions().logs().journals() {
+        let (journal, shutdown) = (Arc::clone(journal), broker.shutdown().clone());
+        let erase = move || {
+            let pace = || {
+                std::thread::sleep(ERASE_PAUSE);
+                !shutdown.is_requested()
+            };
+            if let Err(error) = journal.erase(&pace) {
+                tracing::warn!(?journal, %error, "cannot erase old records in the journal, will retry");
+            }
+        };
+        scheduler::every("erase", Journal::ERASE_PERIOD, broker.shutdown(), erase);
+    }
 }
 
 /// Starts the jobs of the controller of a voter, whose listeners share `controller`.

@@ -17,7 +17,7 @@ use crate::checkpoint::{self, partition_metadata};
 use crate::fs::{File, Source, read_up_to};
 use crate::log::leader_epoch;
 use crate::log::producer_state::snapshot;
-use crate::log::recovery::files::is_removed;
+pub use crate::log::recovery::files::has_removed_batches;
 use crate::log_dir::{self, meta_properties};
 use crate::segment::batch_scan::{BatchScan, FoundBatch, is_later_format};
 use crate::segment::offset_index::OffsetPosition;
@@ -93,12 +93,6 @@ impl FileKind {
             Self::Unknown
         }
     }
-}
-
-/// Whether recovery or a repair has kept batches in this file.
-pub fn has_removed_batches(path: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    name.contains(&format!("{LOG_SUFFIX}.")) && is_removed(&name)
 }
 
 /// A batch in a file.

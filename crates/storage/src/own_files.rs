@@ -77,12 +77,13 @@ macro_rules! own_files {
     };
 }
 
-const DAMAGED_JOURNAL_WARNING: &str = "a damaged journal that was kept, because acknowledged records may be missing from the logs; delete it when you no longer need it";
+const DAMAGED_JOURNAL_WARNING: &str = "a damaged journal that was kept, because acknowledged records may be missing from the logs; the broker deletes it after 7 days";
 
 own_files! {
     JOURNAL "ottla.journal" DataDir LeftOut Nothing "acknowledged records that their segments may lack";
     PENDING_JOURNAL "ottla.journal.*.pending" DataDir LeftOut Nothing "the same for logs that cannot be written";
     DAMAGED_JOURNAL "ottla.journal.*.removed" DataDir LeftOut Warning(DAMAGED_JOURNAL_WARNING) "a damaged journal, as it was found";
+    JOURNAL_EXPIRY "ottla.journal.*.expires" DataDir LeftOut Nothing "marks a damaged journal for deletion after 7 days";
     RETENTION "ottla.retention-checkpoint" DataDir LeftOut Nothing "the state of the retention mode `grace`";
     SCRUB "ottla.scrub-checkpoint" DataDir LeftOut Offsets "the progress of the scrubber";
     RECORDS_LOST "ottla.records-lost" DataDir LeftOut Nothing "why the directory may lack acknowledged records";
@@ -106,6 +107,7 @@ own_files! {
     HIGH_WATERMARK "ottla.high-watermark" Log LeftOut Nothing "the high watermark of a log at the time it became a stray";
     JOURNAL_MARK "*.journal.cleaned" Log LeftOut Nothing "ties entries of the journal to the log";
     REMOVED "*.removed" Log LeftOut Nothing "what recovery, a truncation or `ottla log repair` has removed";
+    REMOVED_EXPIRY "*.expires" Log LeftOut Nothing "marks a `*.removed` file for deletion after 7 days";
     RAFT "raft" MetadataLog LeftOut Nothing "the directory with the Raft files of a voter";
     KAFKA_METADATA "kafka" MetadataLog LeftOut Nothing "the files of Apache Kafka's controller, until a migration or a rollback is complete";
     TRASHED_TOPIC "topic.checkpoint" TrashNote LeftOut Nothing "the partitions and configs of a deleted topic";

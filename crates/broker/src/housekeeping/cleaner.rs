@@ -106,6 +106,7 @@ async fn backoff(broker: &Broker) -> bool {
 /// Cleans until no log is due.
 async fn pass(broker: &Arc<Broker>, cleaner: &Arc<LogCleaner>, exclusions: &Exclusions) {
     follow_moves(broker, cleaner).await;
+    super::search_partitions(broker, PartitionManager::roll_for_compaction).await;
     let config = current_config(broker);
     let threads = threads(&config);
     let throttle = Arc::new(Throttle::new(

@@ -1,5 +1,5 @@
 //! The last defence against a leader that lacks records: a follower keeps what it has to truncate, unless that cannot have
-//! been committed. The files stay until an operator deletes them, and the broker reports them meanwhile.
+//! been committed. The broker reports the files until they are deleted.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -59,7 +59,7 @@ impl KeptTails {
         }
     }
 
-    /// Forget the files that an operator has deleted.
+    /// Forget the files that were deleted.
     pub(super) fn check(&self, logs: &LogManager) {
         for (partition, _) in self.list() {
             self.look_at(logs, &partition);

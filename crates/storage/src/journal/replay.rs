@@ -151,6 +151,36 @@ impl Replay {
         replay.write_pending(fs)
     }
 
+    /// Rewrite the files of pending entries in `dir` without those that no longer count, or delete them if none is left. The
+    /// entries of a partition that `may_wait` for a replay stay, because its directory may only be away.
+    pub(crate) fn erase_pending(
+        fs: &dyn Fs,
+        dir: &Path,
+        may_wait: &dyn Fn(&TopicPartition) -> bool,
+    ) -> io::Result<()> {
+        for path in side_files::pending(fs, dir)? {
+            let mut replay = Self::read_files(fs, dir, vec![path.clone()])?;
+            let mut obsolete = Vec::new();
+            for (key, segment) in &replay.segments {
+                if !may_wait(&segment.partition)
+                    && let Target::Obsolete = replay.open_segment(fs, segment, OpenMode::Read)?
+                {
+                    obsolete.push(*key);
+                }
+            }
+            if obsolete.is_empty() || replay.damage().next().is_some() {
+                continue;
+            }
+            replay.segments.retain(|key, _| !obsolete.contains(key));
+            if !replay.is_done() {
+                replay.write_pending(fs)?;
+            }
+            fs.remove_file(&path)?;
+            fs.sync_dir(dir)?;
+        }
+        Ok(())
+    }
+
     fn write_pending(&self, fs: &dyn Fs) -> io::Result<PathBuf> {
         PendingWriter::write(fs, &self.dir, &|writer| {
             let mut bytes = Vec::new();

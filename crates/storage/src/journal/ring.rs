@@ -2,8 +2,12 @@
 //!
 //! The file is written in full when it is created. Later writes then change nothing but its data, so the file system has
 //! nothing of its own to sync. They bypass the page cache if the file system allows it.
+//!
+//! Frames that are no longer needed still have records, so they are erased unless new frames overwrite them first. Places
+//! are counted in bytes over all laps. The lap from 0 stands for what the file had when it was opened.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -18,6 +22,8 @@ use crate::platform::{self, HUGE_PAGE, Memory};
 const MIN_FRAMES: usize = 8;
 /// A journal has at least this many blocks.
 const MIN_BLOCKS: usize = 16;
+/// So many bytes are erased with one write, which is short enough not to hold up a frame at the disk.
+const MAX_ERASED: usize = 256 << 10;
 /// Size of the smallest journal in bytes.
 pub(crate) const MIN_SIZE: u64 = (MIN_BLOCKS * BLOCKS[0]) as u64;
 
@@ -48,6 +54,12 @@ pub(crate) struct Ring {
     /// The frames between these two may be needed.
     tail: Place,
     head: Place,
+    /// No frame before this place is left.
+    erased: u64,
+    /// The end of the file that a frame has skipped last, unless it is erased. Every lap may skip it.
+    skipped: Range<u64>,
+    /// The start of the bytes that are being erased. No frame may be written there meanwhile.
+    erasing: Option<u64>,
     /// Has the next frame from index `start` on, whose address is that of a block.
     buffer: Memory,
     start: usize,
@@ -79,6 +91,7 @@ impl Ring {
                 ring.write(len as usize, at)?;
                 at += len;
             }
+            ring.erased = ring.head.bytes;
             fs.rename(&unfinished, path)?;
             fs.sync_dir(path.parent().unwrap_or(Path::new("")))?;
             Ok(ring)
@@ -112,7 +125,7 @@ impl Ring {
             None => (Box::new(vec![0; max_frame + block]), block),
         };
         let first = Place {
-            bytes: 0,
+            bytes: capacity,
             sequence: random_bits(),
         };
         let mut ring = Self {
@@ -122,6 +135,9 @@ impl Ring {
             capacity,
             tail: first,
             head: first,
+            erased: 0,
+            skipped: 0..0,
+            erasing: None,
             start: buffer.as_ptr().addr().wrapping_neg() % alignment,
             buffer,
             frame_len: FRAME_HEADER_LEN,
@@ -146,6 +162,11 @@ impl Ring {
         self.head
     }
 
+    /// The place before the first frame that may be needed.
+    pub(crate) fn tail(&self) -> Place {
+        self.tail
+    }
+
     /// Number of bytes after `place`.
     pub(crate) fn bytes_since(&self, place: Place) -> u64 {
         self.head.bytes - place.bytes
@@ -158,7 +179,8 @@ impl Ring {
 
     /// Whether any frame can be written, also one that has to skip the end of the file.
     pub(crate) fn has_room(&self) -> bool {
-        self.used() + 2 * self.max_frame as u64 <= self.capacity
+        let kept_from = self.erasing.unwrap_or(u64::MAX).min(self.tail.bytes);
+        self.head.bytes - kept_from + 2 * self.max_frame as u64 <= self.capacity
     }
 
     /// Size of the largest entry in bytes.
@@ -200,6 +222,9 @@ impl Ring {
         };
         let at = self.head.bytes + skipped;
         self.write(padded, self.position(at))?;
+        if skipped > 0 {
+            self.skipped = self.head.bytes..at;
+        }
         self.head = Place {
             bytes: at + padded as u64,
             sequence: self.head.sequence.wrapping_add(1),
@@ -216,6 +241,38 @@ impl Ring {
             self.head
         );
         self.write_header(Version::WithRolls, tail)
+    }
+
+    /// Reserve the next bytes that have frames from before all of `limits` and are not needed, until [`Self::end_erasure`].
+    pub(crate) fn begin_erasure(&mut self, limits: [Place; 2]) -> Option<Erasure> {
+        let overwritten = self.head.bytes - self.capacity;
+        self.erased = self.erased.max(overwritten);
+        self.skipped.start = self.skipped.start.max(self.erased);
+        let limit = (limits.iter()).fold(self.tail.bytes, |limit, it| limit.min(it.bytes));
+        let mut stale = [self.erased..limit, self.skipped.clone()].into_iter();
+        let Range { start, end } = stale.find(|bytes| !bytes.is_empty())?;
+        let before_end = self.capacity - start % self.capacity;
+        let len = (end - start).min(before_end).min(MAX_ERASED as u64);
+        self.erasing = Some(start);
+        Some(Erasure {
+            bytes: start..start + len,
+            position: self.position(start),
+            block: self.block,
+            is_direct: self.is_direct,
+        })
+    }
+
+    /// Release the reserved bytes. Unless they were `erased`, a later erasure has them again.
+    pub(crate) fn end_erasure(&mut self, erased: Option<&Erasure>) {
+        self.erasing = None;
+        let Some(Erasure { bytes, .. }) = erased else {
+            return;
+        };
+        for start in [&mut self.erased, &mut self.skipped.start] {
+            if *start == bytes.start {
+                *start = bytes.end;
+            }
+        }
     }
 
     /// Let earlier releases open the file if no frame is needed. No frame may be written afterwards.
@@ -248,21 +305,60 @@ impl Ring {
     }
 
     /// Put the first `len` bytes of the buffer on disk at position `at`.
-    fn write(&self, len: usize, mut at: u64) -> io::Result<()> {
-        let mut bytes = &self.buffer[self.start..][..len];
-        if !self.is_direct {
-            write_all_at(&*self.file, &[bytes], at)?;
-            return self.file.sync_data();
-        }
-        // Not in pieces, each of which would wait for the disk.
-        while !bytes.is_empty() {
-            let written = self.file.write_vectored_at(&[IoSlice::new(bytes)], at)?;
-            if written == 0 {
-                return Err(io::ErrorKind::WriteZero.into());
-            }
-            bytes = &bytes[written..];
-            at += written as u64;
-        }
-        Ok(())
+    fn write(&self, len: usize, at: u64) -> io::Result<()> {
+        let bytes = &self.buffer[self.start..][..len];
+        write_to_disk(&*self.file, self.is_direct, bytes, at)
     }
+}
+
+/// Whole blocks of a ring that can be erased while it is written elsewhere.
+pub(crate) struct Erasure {
+    bytes: Range<u64>,
+    /// Position in the file.
+    position: u64,
+    block: usize,
+    is_direct: bool,
+}
+
+impl Erasure {
+    /// Put zeros on disk in the file at `path`.
+    pub(crate) fn write(&self, fs: &dyn Fs, path: &Path) -> io::Result<()> {
+        // Not the descriptor of the ring, whose next sync must still report a frame that could not be written.
+        let file = if self.is_direct {
+            fs.open_direct(path)?.ok_or(io::ErrorKind::Unsupported)?
+        } else {
+            fs.open(path, OpenMode::Write)?
+        };
+        let len = (self.bytes.end - self.bytes.start) as usize;
+        let zeros = vec![0; len + self.block];
+        let start = zeros.as_ptr().addr().wrapping_neg() % self.block;
+        write_to_disk(
+            &*file,
+            self.is_direct,
+            &zeros[start..][..len],
+            self.position,
+        )
+    }
+}
+
+fn write_to_disk(
+    file: &dyn File,
+    is_direct: bool,
+    mut bytes: &[u8],
+    mut at: u64,
+) -> io::Result<()> {
+    if !is_direct {
+        write_all_at(file, &[bytes], at)?;
+        return file.sync_data();
+    }
+    // Not in pieces, each of which would wait for the disk.
+    while !bytes.is_empty() {
+        let written = file.write_vectored_at(&[IoSlice::new(bytes)], at)?;
+        if written == 0 {
+            return Err(io::ErrorKind::WriteZero.into());
+        }
+        bytes = &bytes[written..];
+        at += written as u64;
+    }
+    Ok(())
 }

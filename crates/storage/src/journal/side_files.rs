@@ -2,8 +2,8 @@
 //!
 //! | Name | Content | Deleted |
 //! |---|---|---|
-//! | `ottla.journal.NUMBER.pending` | entries of logs that cannot be written, so that the ring can go on without them | by the start that has replayed them |
-//! | `ottla.journal.NUMBER.removed` | a damaged journal, as it was found | by an operator |
+//! | `ottla.journal.NUMBER.pending` | entries of logs that cannot be written, so that the ring can go on without them | by the start that has replayed them, or with their logs |
+//! | `ottla.journal.NUMBER.removed` | a damaged journal, as it was found | by `log_manager/removed_files.rs` |
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -38,7 +38,8 @@ pub(super) fn keep_damaged(fs: &dyn Fs, dir: &Path, path: &Path) -> io::Result<P
     Ok(kept)
 }
 
-fn with_suffix(fs: &dyn Fs, dir: &Path, suffix: &str) -> io::Result<Vec<PathBuf>> {
+/// The files of the journal in the data directory `dir` whose names have this end.
+pub(crate) fn with_suffix(fs: &dyn Fs, dir: &Path, suffix: &str) -> io::Result<Vec<PathBuf>> {
     let mut entries = fs.list(dir)?;
     entries.retain(|it| {
         it.kind == EntryKind::File && it.name.starts_with(FILE_NAME) && it.name.ends_with(suffix)

@@ -1,6 +1,6 @@
 //! Keeps the batches that a follower is about to truncate, if they may have been committed.
 //!
-//! They stay in the log's directory until an operator deletes them, like those that recovery removes. The name of each
+//! They stay in the log's directory, like those that recovery removes (`log_manager/removed_files.rs`). The name of each
 //! file says why it was kept: `<base offset>-at-<position>.log.committed.removed`, or `.log.doubtful.removed`.
 
 use std::io;

@@ -25,6 +25,16 @@ impl Log {
         self.roll_for(self.end, now)
     }
 
+    /// Whether the active segment has a record that `max.compaction.lag.ms` wants compacted by `now`, which takes a roll.
+    pub fn is_overdue_for_compaction(&mut self, now: Timestamp) -> io::Result<bool> {
+        let is_empty = self.active.size() == 0 && self.roll.split.is_none();
+        if !self.config.compact || is_empty {
+            return Ok(false);
+        }
+        let until = now.0.saturating_sub(self.config.max_compaction_lag_ms);
+        Ok(until > 0 && (1..until).contains(&self.first_active_timestamp()?.0))
+    }
+
     /// Whether appending `batch` might wait for the disk: to roll the segment, or to find the original of a retry.
     pub fn may_sync_for(&mut self, batch: &ValidBatch, now: Timestamp) -> bool {
         if self.producers.may_lack_original_of(batch.header()) {

@@ -42,6 +42,7 @@ mod parallel;
 mod preferred_dirs;
 mod recovery_sync;
 mod removal;
+mod removed_files;
 mod removed_replicas;
 mod segment_list;
 mod shared_dirs;
@@ -102,6 +103,8 @@ pub struct PartitionLog {
     segment_list: Mutex<SegmentList>,
     /// The log is being copied to another data directory, so it is not compacted.
     is_moving: AtomicBool,
+    /// False once its directory was found to have no `*.removed` file.
+    may_have_removed_files: AtomicBool,
 }
 
 impl PartitionLog {
@@ -129,6 +132,7 @@ impl PartitionLog {
             unsaved_compaction: Mutex::new(None),
             segment_list: Mutex::default(),
             is_moving: AtomicBool::new(false),
+            may_have_removed_files: AtomicBool::new(true),
         }
     }
 

@@ -22,6 +22,7 @@ use crate::support::{append, read_on};
 
 mod crash;
 mod damage;
+mod erasure;
 mod wide;
 
 const NOW: Timestamp = Timestamp(0);

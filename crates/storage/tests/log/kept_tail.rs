@@ -55,6 +55,49 @@ fn what_is_left_and_what_is_kept_are_the_whole_log() {
 }
 
 #[test]
+fn kept_files_follow_the_deletions_of_their_log() {
+    const DAY_MS: i64 = 86_400_000;
+    let (dir, partition) = (tempfile::tempdir().unwrap(), tp("t", 0));
+    let (manager, _) = start(&[dir.path()]);
+    let log = manager.create(&partition, None, small_config(), Timestamp(0));
+    let (log, end) = (log.unwrap(), fill(&manager, &partition, 60));
+    let today = os_fs().stat(dir.path()).unwrap().unwrap().modified;
+    let erase_on = |day: i64| {
+        manager
+            .erase_side_files(Timestamp(today.0 + day * DAY_MS))
+            .unwrap()
+    };
+    let keep_last_two_batches = |end: Offset| {
+        let kept = manager.truncate_and_keep(&log, end.plus(-4), TailKind::Committed, today);
+        (kept.unwrap(), fill(&manager, &partition, 10))
+    };
+    erase_on(0);
+    let (kept, later_end) = keep_last_two_batches(end);
+    log.lock().delete_before(end.plus(-4)).unwrap();
+    (0..2).for_each(|_| erase_on(100));
+    assert!(
+        kept.iter().all(|it| it.exists()),
+        "none of its records is deleted"
+    );
+    log.lock().delete_before(end).unwrap();
+    erase_on(0);
+    assert!(!kept.iter().any(|it| it.exists()));
+
+    let (kept, _) = keep_last_two_batches(later_end);
+    log.lock().delete_before(later_end.plus(-3)).unwrap();
+    let journal = dir.path().join("ottla.journal.1.removed");
+    fs::write(&journal, "records").unwrap();
+    for (day, is_left) in [(0, true), (6, true), (8, false)] {
+        erase_on(day);
+        assert_eq!(
+            [kept[0].exists(), journal.exists()],
+            [is_left; 2],
+            "day {day}"
+        );
+    }
+}
+
+#[test]
 fn any_data_directory_remembers_the_incomplete_replicas() {
     let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let listed = BTreeSet::from([tp("t", 0), tp("u", 3)]);

@@ -17,6 +17,28 @@ impl PartitionManager {
     pub fn apply_retention(&self) {
         self.expire_topics(&|_| true);
         self.checkpoint_retention();
+        let now = self.cluster_clock().deletion_time();
+        if let Err(error) = self.logs().erase_side_files(now) {
+            ottla_runtime::warn!(%error, "cannot delete the files that have copies of deleted records");
+        }
+    }
+
+    /// Roll the active segments that have outlasted `max.compaction.lag.ms`. In an idle partition no append does that, and
+    /// its last tombstones would never take effect.
+    pub fn roll_for_compaction(&self) {
+        let now = self.cluster_clock().deletion_time();
+        let has_limit = |topic: &&Arc<Topic>| topic.rules().log.max_compaction_lag_ms < i64::MAX;
+        for topic in self.compacted_topics().iter().filter(has_limit) {
+            for partition in topic.partitions() {
+                let mut log = partition.lock_log();
+                // The cleaner reports a segment that it cannot read.
+                if log.is_overdue_for_compaction(now).unwrap_or(false)
+                    && let Err(error) = log.roll(now)
+                {
+                    ottla_runtime::warn!(partition = %partition.id, %error, "cannot roll the active segment for compaction");
+                }
+            }
+        }
     }
 
     /// Delete expired segments of the topics with `cleanup.policy=compact,delete`. In Apache Kafka the cleaner does that after

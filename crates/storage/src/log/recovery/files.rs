@@ -102,6 +102,12 @@ pub(crate) fn is_removed(name: &str) -> bool {
     without_number.ends_with(REMOVED_SUFFIX)
 }
 
+/// Whether recovery or a repair has kept batches in this file.
+pub fn has_removed_batches(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.contains(&format!("{LOG_SUFFIX}.")) && is_removed(&name)
+}
+
 /// A new name for removed batches of the segment `base` from `position` on.
 pub(crate) fn unused_path(
     fs: &dyn Fs,

@@ -1,7 +1,7 @@
 //! Keeps what recovery removes from a log, unless it is a torn tail: a single batch that was not written to its end.
 //!
 //! Anything else may contain acknowledged records, for example the batches after one that the disk has damaged. It is
-//! kept in the log's directory as `<base offset>-at-<position>.log.removed`, and stays until an operator deletes it.
+//! kept in the log's directory as `<base offset>-at-<position>.log.removed`, until `log_manager/removed_files.rs` deletes it.
 //! The name has no offset before its first dot, because Apache Kafka deletes such files when it completes a compaction.
 
 use std::io;

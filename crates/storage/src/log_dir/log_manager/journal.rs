@@ -4,7 +4,8 @@
 //! batches, which are not worth writing twice, and all while there is no journal. Many such logs share a sync.
 //!
 //! It has no thread. The caller runs [`Journal::commit`] for those who wait, and [`Journal::maintain`] on another thread
-//! whenever [`Journal::take_due`] says so. `recovery` replays it after a crash.
+//! whenever [`Journal::take_due`] says so. `recovery` replays it after a crash, and `erasure` removes the records
+//! that it no longer needs.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -32,8 +33,10 @@ use crate::lock::{lock, try_lock};
 use crate::log::Log;
 use crate::log::journal_mark::{Mark, Run, Stretch};
 use crate::log::log_dir_failure::LogDirFailure;
+use erasure::History;
 use long_runs::LongRuns;
 
+mod erasure;
 mod long_runs;
 mod recovery;
 
@@ -65,8 +68,9 @@ pub struct Journal {
     long_runs: LongRuns,
     /// Held during a commit. Logs are locked after it.
     open: Mutex<Option<Open>>,
-    /// Held while the file is created or segments are synced, and locked before `open`.
+    /// Held while the file is created, segments are synced or frames are erased, and locked before `open`.
     maintenance: Mutex<()>,
+    history: Mutex<History>,
     pub(super) shared: SharedSync,
     pub(super) backlog: Backlog,
     /// Number of logs that were opened since [`LogManager::mark_logs`] last looked.
@@ -124,6 +128,7 @@ impl Journal {
             long_runs: LongRuns::default(),
             open: Mutex::default(),
             maintenance: Mutex::default(),
+            history: Mutex::default(),
             shared: SharedSync::new(fs, dir),
             backlog: Backlog::default(),
             opened_logs: AtomicUsize::new(0),
@@ -140,6 +145,11 @@ impl Journal {
     /// Whether [`Self::commit`] may take any log.
     pub fn is_ready(&self) -> bool {
         self.is_ready.load(Ordering::Relaxed)
+    }
+
+    /// Whether it is neither off nor stopped, and its disk works.
+    fn is_in_service(&self) -> bool {
+        self.size.load(Ordering::Relaxed) > 0 && self.failure.error().is_none()
     }
 
     /// Its figures.

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use ottla_protocol::ids::{Offset, Timestamp};
 
@@ -21,9 +22,10 @@ impl LogManager {
         now: Timestamp,
     ) -> Result<Vec<PathBuf>, AppendError> {
         let mut kept = Vec::new();
-        self.truncate(log, |log| {
-            kept = log.keep_tail(to, kind)?;
-            log.truncate_to(to, now).map(|()| true)
+        self.truncate(log, |locked| {
+            log.may_have_removed_files.store(true, Ordering::Relaxed);
+            kept = locked.keep_tail(to, kind)?;
+            locked.truncate_to(to, now).map(|()| true)
         })?;
         Ok(kept)
     }

@@ -20,7 +20,7 @@ use crate::checkpoint::partition_metadata;
 use crate::fs::{EntryKind, Fs, size_of_dir};
 use crate::lock::order::Rank;
 use crate::lock::{lock, unpoisoned};
-use crate::log::recovery::files::{is_of_a_log, remove_deleted_dirs};
+use crate::log::recovery::files::{is_of_a_log, is_removed, remove_deleted_dirs};
 use crate::log::truncate::{remove_file, remove_garbage};
 use crate::log_dir::{DELETE_SUFFIX, DirName, STRAY_SUFFIX, meta_properties};
 
@@ -291,7 +291,9 @@ fn remove_log(fs: &dyn Fs, path: &Path) -> io::Result<()> {
         entries => entries?,
     };
     if let Ok(Some(_)) = fs.read_link(path) {
-        let files = entries.iter().filter(|entry| is_of_a_log(&entry.name));
+        let files = entries
+            .iter()
+            .filter(|entry| is_of_a_log(&entry.name) || is_removed(&entry.name));
         for file in files.filter(|entry| entry.kind != EntryKind::Dir) {
             remove_file(fs, &path.join(&file.name))?;
         }
