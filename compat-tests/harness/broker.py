@@ -193,6 +193,11 @@ class Started:
         """The end of what the broker printed."""
         return "\n".join(self.log.read_text(errors="replace").splitlines()[-15:]) if self.log.exists() else ""
 
+    def page_token(self) -> str:
+        """The token of the status page that Ottla has logged last; empty before it is ready."""
+        tokens = re.findall(r"\?token=(\w+)", self.log.read_text(errors="replace"))
+        return tokens[-1] if tokens else ""
+
     def rss_bytes(self):
         """Resident memory now."""
         status = Path(f"/proc/{self.process.pid}/status").read_text()

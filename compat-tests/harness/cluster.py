@@ -171,12 +171,14 @@ class started:
 
 
 def readiness(broker: Started, reason: str | None) -> None:
-    """Waits until the broker is ready (`None`), or is not for this reason."""
+    """Waits until the broker is ready (`None`), or is not for this reason. A secured one tells that only with a password."""
     url = f"http://{broker.properties['ottla.http.listener']}/readyz?verbose"
+    login = base64.b64encode(f"ottla:{broker.properties.get('ottla.http.password')}".encode()).decode()
+    request = urllib.request.Request(url, headers={"Authorization": f"Basic {login}"})
     text = ""
     for _ in retrying(PATIENCE_S):
         try:
-            with urllib.request.urlopen(url, timeout=5) as answer:
+            with urllib.request.urlopen(request, timeout=5) as answer:
                 text = answer.read().decode()
                 if reason is None:
                     return

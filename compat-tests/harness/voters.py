@@ -80,7 +80,7 @@ class Voters(Cluster):
         for number, node in self.nodes.items():
             try:
                 direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-                with direct.open(f"http://{node.properties['ottla.http.listener']}/readyz?verbose", timeout=10) as answer:
+                with direct.open(f"http://{node.properties['ottla.http.listener']}/readyz?verbose&token={node.page_token()}", timeout=10) as answer:
                     warnings = [line for line in answer.read().decode().splitlines() if line.startswith("[!]quorum")]
                 with wire.Connection(node.bootstrap, 10) as connection:
                     metadata = connection.call(schema.METADATA, 5, {"topics": None})

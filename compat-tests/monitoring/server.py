@@ -17,6 +17,8 @@ from harness.broker import free_port
 REPOSITORY = tools.ROOT.parent
 SETTINGS = REPOSITORY / "deploy/prometheus/prometheus.yml"
 RULES = REPOSITORY / "grafana/alerts/broker.rules.yml"
+# A secured broker names topics and groups only with it. One without a password ignores it.
+PAGE_PASSWORD = "for-prometheus"
 SCRAPE_INTERVAL_S = 0.5
 START_TIMEOUT_S = 60
 
@@ -32,6 +34,7 @@ def settings(targets: list[str], rules: Path, own_address: str) -> str:
     interval = f"{SCRAPE_INTERVAL_S * 1000:.0f}ms"
     for old, new in {
         '["ottla:9404"]': json.dumps(targets),
+        "job_name: ottla": f"job_name: ottla\n    basic_auth: {{username: ottla, password: {PAGE_PASSWORD}}}",
         "scrape_interval: 15s": f"scrape_interval: {interval}\n  evaluation_interval: {interval}",
         "scrape_configs:": f"scrape_configs:\n  - {{job_name: prometheus, static_configs: [{{targets: ['{own_address}']}}]}}",
         "rule_files:": f"rule_files:\n  - {REPOSITORY}/deploy/prometheus/*.rules.yml",

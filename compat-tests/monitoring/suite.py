@@ -21,7 +21,7 @@ from harness.suite import Suite
 from monitoring import situations, three_nodes
 from monitoring.dashboards import DASHBOARDS, Dashboard, Query, Variable
 from monitoring.load import USER, Load
-from monitoring.server import REPOSITORY, RULES, Prometheus, Refused
+from monitoring.server import PAGE_PASSWORD, REPOSITORY, RULES, Prometheus, Refused
 
 SUITE = Suite("prometheus", "Prometheus 2.42", alone=True)
 SUITES = [SUITE, three_nodes.SUITE, situations.SUITE]
@@ -48,7 +48,7 @@ def live(context: Context) -> Prometheus:
         folder, port = Path(tempfile.mkdtemp(dir=context.temp())), free_port()
         site = Secured(folder, [USER])
         (folder / "tier").mkdir()
-        broker = context.own_broker({**site.properties(), "ottla.http.listener": f"127.0.0.1:{port}",
+        broker = context.own_broker({**site.properties(), "ottla.http.listener": f"127.0.0.1:{port}", "ottla.http.password": PAGE_PASSWORD,
                                      "ottla.topic.trash.retention.ms": "3600000", "ottla.remote.storage.url": f"file://{folder}/tier",
                                      "remote.log.manager.task.interval.ms": "500", "rlmm.config.remote.log.metadata.topic.num.partitions": "1"})
         prometheus = Prometheus(folder / "prometheus", [f"127.0.0.1:{port}"])

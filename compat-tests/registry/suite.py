@@ -240,14 +240,21 @@ def commands_and_the_page_show_records_as_json(context: Context) -> None:
     assert "offset 1: at /state" in ottla(broker, "schema", "check", "orders", harmful, code=1)
 
     def shown(query: str) -> str:
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{page}/topics/orders/records{query}") as answer:
+        url = f"http://{page}/topics/orders/records?token={broker.page_token()}&{query}"
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url) as answer:
             return answer.read().decode()
-    assert "PAID" in shown("?text=paid") and "Müller" not in shown("?text=paid")
+    assert "PAID" in shown("text=paid") and "Müller" not in shown("text=paid")
     other = broker_with_registry(context)
     ottla(other, "schema", "import", url_of(broker))
+
+    def restart() -> None:
+        old_token = broker.page_token()
+        broker.restart()
+        assert_eventually(lambda: broker.page_token() != old_token, "the new token")
+
     for settings, is_decoded in [({KEY: ""}, False), ({"ottla.http.schema.registry.url": url_of(other)}, True)]:
         broker.properties.update(settings)
-        broker.restart()
+        restart()
         assert_eventually(lambda: "value schema 1" in shown(""), "the records")
         assert ("PAID" in shown("")) == is_decoded
 

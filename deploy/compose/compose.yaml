@@ -1,6 +1,7 @@
 # A broker with Prometheus and Grafana: docker compose -f deploy/compose/compose.yaml up --build
 # Kafka is on localhost:9092, Grafana on http://localhost:3000 (admin / admin).
-# The status page is http://localhost:9404. Export KAFKA_OTTLA_HTTP_CONSOLE_PASSWORD to use it as a console, as the user ottla.
+# The status page is http://localhost:9404. For records, open the URL with the token in the broker's log.
+# Export KAFKA_OTTLA_HTTP_CONSOLE_PASSWORD to use it as a console, as the user ottla.
 services:
   ottla:
     build:

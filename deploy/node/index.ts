@@ -55,7 +55,7 @@ interface RuleState {
 /** The line that the broker prints when it is ready. */
 interface Ready {
   bootstrap_servers: string
-  http: string | null
+  status_page: string | null
   schema_registry?: string
   faults?: string
 }
@@ -88,7 +88,7 @@ export class Broker {
   private constructor(ready: Ready, readonly stop: () => Promise<void>) {
     this.bootstrapServers = ready.bootstrap_servers
     this.brokers = ready.bootstrap_servers.split(',')
-    this.statusPage = ready.http ?? undefined
+    this.statusPage = ready.status_page ?? undefined
     this.schemaRegistry = ready.schema_registry?.split(',')[0]
     this.faultsUrl = ready.faults
   }

@@ -219,8 +219,15 @@ impl Node {
         eventually(|| self.log().contains(words).then_some(()).ok_or_else(missing));
     }
 
-    /// The response of the HTTP listener, with its status line; or why there is none.
+    /// The response of the HTTP listener, with its status line; or why there is none. The request has the token that the
+    /// node has logged last.
     pub fn get(&self, path: &str) -> String {
+        let log = self.log();
+        let token = log
+            .rsplit_once("?token=")
+            .and_then(|(_, rest)| rest.split_whitespace().next());
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let path = format!("{path}{separator}token={}", token.unwrap_or_default());
         let response = std::net::TcpStream::connect(&self.http).and_then(|mut stream| {
             write!(stream, "GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
             std::io::read_to_string(stream)
@@ -231,7 +238,7 @@ impl Node {
     /// Wait until `/readyz` passes.
     pub fn ready(&self) {
         eventually(|| match self.get("/readyz?verbose") {
-            page if page.contains("check passed") => Ok(()),
+            page if page.split(' ').nth(1) == Some("200") => Ok(()),
             page => Err(format!("node {} is not ready: {page}", self.id)),
         });
     }

@@ -34,7 +34,7 @@ def test_cluster_with_settings():
         topics = AdminClient({"bootstrap.servers": cluster.bootstrap_servers}).list_topics(timeout=60).topics
         get = build_opener(ProxyHandler({})).open
         assert json.load(get(f"{cluster.schema_registry}/subjects")) == []
-        assert b"orders" in get(f"{cluster.status_page}/topics").read()
+        assert b"orders" in get(str(cluster.status_page).replace("/?", "/topics?")).read()
     assert len(topics["orders"].partitions[0].replicas) == 3
     assert [node.id for node in cluster.nodes] == [1, 2, 3]
 

@@ -183,7 +183,7 @@ def join_and_survive(context: Context, name: str, security: Security) -> None:
     wait_until(lambda: committed() == 4 * len(lines), "all records of the transactions", PATIENCE_S)
 
     if context.options.broker != "kafka":
-        stranger = cluster.broker(4, {**site.broker("stranger", "wrong"), **with_readiness()})
+        stranger = cluster.broker(4, {**site.broker("stranger", "wrong"), **with_readiness(), "ottla.http.password": "secret"})
         with started(stranger):
             readiness(stranger, security.refusal)
             stranger.stop()

@@ -103,7 +103,7 @@ class Round:
 
     def form(self, name: str, topic: str, record: Record | None = None) -> Form:
         place = f"&partition={record.partition}&offset={record.offset}" if record else ""
-        return Form(self.setting["page"], f"/console/{name}?topic={topic}{place}")
+        return Form(self.setting["page"], f"/console/{name}?token={self.setting['token']}&topic={topic}{place}")
 
     def copy(self, source: str, target: str, *options: str) -> None:
         self.ottla("produce", target, "--json", *options, stdin=self.ottla("consume", source, "--json"))
@@ -118,7 +118,8 @@ class Round:
     def pipe(self) -> None:
         records = self.fill(self.topic, self.generator.records())
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        download = opener.open(f"http://{self.setting['page']}/console/download?topic={self.topic}", timeout=120).read()
+        url = f"http://{self.setting['page']}/console/download?token={self.setting['token']}&topic={self.topic}"
+        download = opener.open(url, timeout=120).read()
         copy = self.create(f"{self.topic}-copy", self.count)
         self.ottla("produce", copy, "--json", stdin=download)
         self.is_copy(copy, records)

@@ -14,6 +14,7 @@ from harness.broker import free_port
 from harness.context import Context
 from harness.registry import broker_with_registry, url_of
 from harness.suite import Suite
+from harness.waiting import assert_eventually
 
 HERE = Path(__file__).resolve().parent
 SUITE = Suite("record-copies", "confluent-kafka 2.17.0")
@@ -25,8 +26,9 @@ SEEDS = range(6)
 def setting(context: Context) -> dict[str, str]:
     page = f"127.0.0.1:{free_port()}"
     broker = broker_with_registry(context, {"ottla.http.listener": page, "ottla.http.console.enable": "true"})
+    assert_eventually(broker.page_token, "the token")
     return {"binary": str(broker.binary), "bootstrap": broker.bootstrap, "registry": url_of(broker), "page": page,
-            "data": str(broker.data), "temp": str(context.temp())}
+            "token": broker.page_token(), "data": str(broker.data), "temp": str(context.temp())}
 
 
 def check(context: Context, path: str, seeds: range = SEEDS) -> None:

@@ -19,7 +19,7 @@ from harness.context import Context
 from harness.kcat import kcat
 from harness.suite import Suite
 from harness.voters import PATIENCE_S, REPLICATED, VOTERS, Voters
-from harness.waiting import retrying
+from harness.waiting import assert_eventually, retrying
 
 SUITE = Suite("status-page", "Chromium", needs={"*": "!all-nodes-agree"})
 SUITES = [SUITE]
@@ -67,9 +67,16 @@ def scene(context: Context) -> Scene:
     context.on_close(lambda: (reader.kill(), reader.wait()))
     browser = Browser()
     context.on_close(browser.close)
+    log_in(browser, broker)
     context.on_close(lambda: SCENES.pop(id(context)))
     SCENES[id(context)] = made = Scene(broker, f"http://127.0.0.1:{port}", topic, browser)
     return made
+
+
+def log_in(browser: Browser, broker: Started) -> None:
+    """Opens the URL that the broker has printed."""
+    assert_eventually(broker.page_token, "the token")
+    browser.open(f"http://{broker.properties['ottla.http.listener']}/?token={broker.page_token()}")
 
 
 def produce(broker: Started, topic: str) -> None:
@@ -188,6 +195,7 @@ def a_record_leads_to_its_schema(context: Context) -> None:
     fields = [{"name": "id", "type": "int"}, {"name": "note", "type": "string", "default": CLIENT}]
     ids = [registry.Registry(broker).register("typed-value", {"type": "record", "name": "Order", "fields": fields[:count]}) for count in (1, 2)]
     kcat("-b", broker.bootstrap, "-P", "-t", "typed", input=b"\0" + ids[0].to_bytes(4) + b"\x0e\n")
+    log_in(browser, broker)
     browser.open(f"http://{address}/topics/typed/records")
     browser.follow(".about .tag a")
     added = browser.value("[...document.querySelectorAll('ins')].map(line => line.innerText).join()")
@@ -211,7 +219,7 @@ def a_deleted_topic_is_explained(context: Context) -> None:
 
 @SUITE.case
 def records_are_not_for_everybody(context: Context) -> None:
-    """Not under a foreign name, and only with the login if the broker has ACLs."""
+    """Only with the token, and if the broker has ACLs, only with a password that is meant for records."""
     def status(url: str, path: str, **headers: str) -> int:
         connection = http.client.HTTPConnection(url.removeprefix("http://"), timeout=30)
         try:
@@ -221,12 +229,14 @@ def records_are_not_for_everybody(context: Context) -> None:
             connection.close()
 
     url, path = scene(context).url, f"/topics/{ODD}/records"
-    assert (status(url, path), status(url, path, Host="foreign.test")) == (200, 403)
-    assert (status(url, "/schemas/1"), status(url, "/schemas/1", Host="foreign.test")) == (404, 403)
+    token = f"?token={scene(context).broker.page_token()}"
+    assert (status(url, path + token), status(url, path), status(url, f"{path}?token=")) == (200, 403, 403)
+    assert (status(url, f"/schemas/1{token}"), status(url, "/schemas/1")) == (404, 403)
     for other in (f"/topics/{ODD}%2Frecords", f"/topics/{ODD}/%72ecords", f"{path}/"):
-        assert status(url, other, Host="foreign.test") == 404, other
+        assert status(url, other) == 404, other
     acls = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
-    for login, expected in (({}, (403, 403)), ({"ottla.http.password": "x"}, (401, 200))):
+    password = {"ottla.http.password": "x"}
+    for login, expected in (({}, (403, 403)), (password, (401, 403)), ({**password, "ottla.http.records.enable": "true"}, (401, 200))):
         address = f"127.0.0.1:{free_port()}"
         produce(context.own_broker({"ottla.http.listener": address, **acls, **login}), ODD)
         assert (status(address, path), status(address, path, Authorization="Basic b3R0bGE6eA==")) == expected
@@ -326,6 +336,8 @@ def all_nodes_agree(context: Context) -> None:
     settings = {**REPLICATED, "offsets.topic.num.partitions": "6", "offsets.topic.replication.factor": "3"}
     cluster = Voters(context, dict.fromkeys(VOTERS, settings), short_sessions=False).start()
     urls = [f"http://{node.properties['ottla.http.listener']}" for node in cluster.nodes.values()]
+    for node in cluster.nodes.values():
+        log_in(browser, node)
     ottla(cluster, "topic", "create", "busy", "-p", "3")
     lines = subprocess.Popen(["sh", "-c", "while echo load; do sleep 0.05; done"], stdout=subprocess.PIPE)
     load = subprocess.Popen([cluster.nodes[1].binary, "produce", "busy", "-b", cluster.nodes[1].bootstrap], stdin=lines.stdout,

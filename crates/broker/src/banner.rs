@@ -21,22 +21,31 @@ pub(crate) struct Started {
     pub(crate) is_new: bool,
     /// Kafka listeners: name, bound address, protocol.
     pub(crate) listeners: Vec<(String, SocketAddr, SecurityProtocol)>,
-    /// Address of the HTTP listener for metrics and health.
-    pub(crate) http: Option<SocketAddr>,
-    /// Whether the HTTP listener uses TLS.
-    pub(crate) is_https: bool,
+    /// The HTTP listener, unless it is off.
+    pub(crate) http: Option<Http>,
     /// URL of the schema registry.
     pub(crate) schema_registry: Option<String>,
     /// Time since the start of the process.
     pub(crate) took: Duration,
 }
 
-impl Started {
-    fn http_url(&self) -> Option<String> {
-        let scheme = if self.is_https { "https" } else { "http" };
-        self.http.map(|address| format!("{scheme}://{address}"))
-    }
+/// The HTTP listener of a node.
+#[derive(Clone, Debug)]
+pub(crate) struct Http {
+    pub(crate) address: SocketAddr,
+    pub(crate) is_https: bool,
+    /// URL of the status page, with the token if there is one.
+    pub(crate) status_page: String,
+}
 
+impl Http {
+    fn url(&self) -> String {
+        let scheme = if self.is_https { "https" } else { "http" };
+        format!("{scheme}://{}", self.address)
+    }
+}
+
+impl Started {
     /// The banner for a terminal, with commands to copy and paste.
     pub(crate) fn banner(&self) -> String {
         let mut text = format!(
@@ -61,9 +70,9 @@ impl Started {
                 security_note(*address, *protocol)
             );
         }
-        if let Some(url) = self.http_url() {
-            let _ = writeln!(text, "  status   {url}/");
-            let _ = writeln!(text, "  metrics  {url}/metrics");
+        if let Some(http) = &self.http {
+            let _ = writeln!(text, "  status   {}", http.status_page);
+            let _ = writeln!(text, "  metrics  {}/metrics", http.url());
         }
         if let Some(url) = &self.schema_registry {
             let _ = writeln!(text, "  schemas  {url}");
@@ -90,7 +99,8 @@ impl Started {
         let mut line = serde_json::json!({
             "bootstrap_servers": self.listeners.first().map(|(_, address, _)| address.to_string()),
             "listeners": listeners,
-            "http": self.http_url(),
+            "http": self.http.as_ref().map(Http::url),
+        "status_page": self.http.as_ref().map(|http| &http.status_page),
             "cluster_id": self.cluster_id,
             "node_id": self.node_id,
             "log_dirs": self.log_dirs,
@@ -130,7 +140,8 @@ impl Started {
             cluster_id = %self.cluster_id,
             kafka = %self.listeners.first().map(|(_, address, _)| address.to_string()).unwrap_or_default(),
             listeners = %listeners.join(","),
-            http = %self.http.map(|http| http.to_string()).unwrap_or_default(),
+            http = %self.http.as_ref().map(|http| http.address.to_string()).unwrap_or_default(),
+            status_page = %self.http.as_ref().map_or("", |http| &http.status_page),
             log_dirs = %dirs.join(","),
             took_ms = u64::try_from(self.took.as_millis()).unwrap_or(u64::MAX),
             "ready"
@@ -178,8 +189,11 @@ mod tests {
                 "0.0.0.0:9092".parse().unwrap(),
                 SecurityProtocol::Plaintext,
             )],
-            http: Some("127.0.0.1:9404".parse().unwrap()),
-            is_https: false,
+            http: Some(Http {
+                address: "127.0.0.1:9404".parse().unwrap(),
+                is_https: false,
+                status_page: "http://127.0.0.1:9404/?token=abc".into(),
+            }),
             schema_registry: None,
             took: Duration::from_millis(12),
         };
@@ -187,6 +201,7 @@ mod tests {
         for line in [
             "  data     ./ottla-data (new)",
             "  kafka    0.0.0.0:9092 PLAINTEXT (no authentication, open to the network)",
+            "  status   http://127.0.0.1:9404/?token=abc",
             "  metrics  http://127.0.0.1:9404/metrics",
             "  try      echo hello | ottla produce test -b 127.0.0.1:9092",
             "ready in 12 ms",

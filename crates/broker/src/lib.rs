@@ -53,7 +53,7 @@
 //! | How many bytes does a fetch return? | `handlers/fetch/max_bytes.rs` |
 //! | When may Kubernetes stop the next node? | `server/catch_up.rs` |
 //! | What keeps single nodes from becoming several clusters by accident? | `config/siblings.rs` has the signs, and `server/siblings.rs` acts on them |
-//! | Who may see records on the status page? | `telemetry/http/record_access.rs`; `status_page/records/scan.rs` finds them |
+//! | Who may see what on the status page? | `telemetry/http/access.rs`; in the console, `status_page/visitor.rs` |
 //! | Who counts what a client does? | `client_usage/handles.rs` counts bytes, and `client_usage/streaks.rs` decides which refusals are lasting |
 //! | How does a test make a broker fail? | `cli/local_cluster.rs` owns the nodes and the rules; each node asks it in `faults.rs` |
 //! | How does one node show the whole cluster? | `status_page/cluster.rs` asks all brokers with OttlaStatus, `peers.rs` decides how long to wait, and `reports.rs` merges the answers |

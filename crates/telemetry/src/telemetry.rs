@@ -204,7 +204,19 @@ impl Telemetry {
 
     /// Collects all metrics. The caller finishes the page.
     pub fn scrape(&self, partitions: bool) -> Page {
-        let mut page = Page::new(self.clock.monotonic(), self.clock.now(), partitions);
+        self.fill(Page::new(
+            self.clock.monotonic(),
+            self.clock.now(),
+            partitions,
+        ))
+    }
+
+    /// As [`Self::scrape`], without the series that name a topic, a group, a user or a client.
+    pub(crate) fn scrape_without_names(&self) -> Page {
+        self.fill(Page::new(self.clock.monotonic(), self.clock.now(), false).without_names())
+    }
+
+    fn fill(&self, mut page: Page) -> Page {
         page.integer(
             Name::BrokerState,
             &[],

@@ -72,7 +72,7 @@ class Broker:
         self._ready: dict[str, Any] = json.loads(line)
         self.bootstrap_servers: str = self._ready["bootstrap_servers"]
         self.nodes = [
-            Node(node["node_id"], node["bootstrap_servers"], node["http"], node.get("schema_registry"))
+            Node(node["node_id"], node["bootstrap_servers"], node["status_page"], node.get("schema_registry"))
             for node in self._ready.get("nodes", [self._ready])
         ]
         self.status_page = self.nodes[0].status_page

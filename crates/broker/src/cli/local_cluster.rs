@@ -125,7 +125,7 @@ async fn serve(
 
 /// The line of the whole cluster, from those of its nodes.
 fn ready_line(nodes: Vec<Value>) -> Value {
-    let mut line = json!({"cluster_id": nodes[0]["cluster_id"], "http": nodes[0]["http"]});
+    let mut line = json!({"cluster_id": nodes[0]["cluster_id"], "http": nodes[0]["http"], "status_page": nodes[0]["status_page"]});
     for field in ["bootstrap_servers", "schema_registry"] {
         let of_nodes: Vec<_> = nodes.iter().filter_map(|it| it[field].as_str()).collect();
         if !of_nodes.is_empty() {
@@ -141,8 +141,8 @@ fn announce(line: &Value) {
     if !io::stdout().is_terminal() {
         return;
     }
-    if let Some(page) = line["http"].as_str() {
-        eprintln!("\nThe status page is {page}/.");
+    if let Some(page) = line["status_page"].as_str() {
+        eprintln!("\nThe status page is {page}");
     }
     eprintln!("To use this cluster in another terminal:");
     for (variable, field) in [

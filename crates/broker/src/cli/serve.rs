@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::io::{IsTerminal, Write};
-use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use ottla_storage::LogDirError;
 use ottla_storage::log_dir::in_use;
 
 use super::ephemeral;
-use crate::banner::Started;
+use crate::banner::{Http, Started};
 use crate::clock::{Clock, SystemClock};
 use crate::cluster::JoinError;
 use crate::computation::spawn;
@@ -263,7 +262,7 @@ async fn start_http(
     telemetry: &Arc<Telemetry>,
     certificates: Option<Arc<SslContexts>>,
     shutdown: &Shutdown,
-) -> Result<Option<SocketAddr>, String> {
+) -> Result<Option<Http>, String> {
     let Some(endpoint) = config.http_listener() else {
         return Ok(None);
     };
@@ -273,7 +272,15 @@ async fn start_http(
         )
     };
     let mut server = HttpServer::bind(&endpoint).await.map_err(failed)?;
-    let address = server.local_addr().map_err(failed)?;
+    let http = Http {
+        address: server.local_addr().map_err(failed)?,
+        is_https: config.is_https(),
+        status_page: server.issue_token(config).map_err(failed)?,
+    };
+    // A node may wait for its cluster for long, and the page tells why.
+    if !config.is_single_node() {
+        tracing::info!("the status page is at {}", http.status_page);
+    }
     if let Some(certificates) = certificates
         && let Some(context) = certificates.of_listener(HTTP_LISTENER)
     {
@@ -290,7 +297,7 @@ async fn start_http(
         config: Arc::clone(config),
     };
     spawn::task(server.serve(context, shutdown.clone()));
-    Ok(Some(address))
+    Ok(Some(http))
 }
 
 async fn run_broker(
@@ -299,7 +306,7 @@ async fn run_broker(
     clock: Arc<dyn Clock>,
     (shutdown, leaving): (Shutdown, Shutdown),
     signals: &Signals,
-    http: Option<SocketAddr>,
+    http: Option<Http>,
     launch: Launch,
 ) -> Exit {
     let busy = supervisor::busy();
@@ -380,7 +387,7 @@ fn reload_certificates_on_hangup(broker: &RunningBroker) {
 fn announce(
     config: &BrokerConfig,
     broker: &RunningBroker,
-    http: Option<SocketAddr>,
+    http: Option<Http>,
     took: Duration,
     ephemeral: bool,
 ) {
@@ -397,7 +404,6 @@ fn announce(
             .map(|(name, address, protocol)| (name.to_string(), *address, *protocol))
             .collect(),
         http,
-        is_https: config.is_https(),
         schema_registry: broker.schema_registry_url().map(str::to_owned),
         took,
     };

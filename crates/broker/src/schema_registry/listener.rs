@@ -11,9 +11,10 @@ use futures_util::future::join_all;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::{Body, Incoming};
 use hyper::header::{
-    ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, ORIGIN, SERVER, WWW_AUTHENTICATE,
+    ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue, ORIGIN, SERVER, WWW_AUTHENTICATE,
 };
 use hyper::http::request::Parts;
+use hyper::http::uri::Authority;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
@@ -37,7 +38,6 @@ use crate::security::sasl::http_login::{HttpClient, Refusal};
 use crate::security::sasl::oauthbearer::SigningKeys;
 use crate::security::tls::{SslContext, SslContexts};
 use crate::telemetry::http::connections::{Connections, Place};
-use crate::telemetry::http::record_access::names_this_machine;
 use crate::telemetry::http::{self, HttpServer, Stream};
 
 const MAX_CONNECTIONS: usize = 256;
@@ -359,7 +359,8 @@ impl Listener {
             .ok()
     }
 
-    /// A web page that the operator visits must not be able to use the registry; see `record_access.rs`.
+    /// A web page that the operator visits must not be able to use the registry. It can make its own name resolve
+    /// to 127.0.0.1 (DNS rebinding), but that name is then in the `Host` header.
     fn check_head(&self, head: &Parts, peer: &Peer) -> Result<(), Error> {
         if self.bound.is_https && !peer.has_tls {
             return Err(
@@ -369,7 +370,7 @@ impl Listener {
         let is_unprotected = self.bound.address.ip().to_canonical().is_loopback()
             && self.login.is_none()
             && !peer.has_tls;
-        if is_unprotected && !names_this_machine(&self.bound.host, &head.uri, &head.headers) {
+        if is_unprotected && !names_this_machine(&self.bound.host, head) {
             return Err(Code::Forbidden.because("This registry listens only on a loopback address, so its URL must have localhost or that address"));
         }
         // A browser sends no other types to a foreign site without asking that site first.
@@ -405,6 +406,25 @@ impl Listener {
     }
 }
 
+/// Whether a request names a loopback address or the listener's `own` host. The port may be another one, as in an SSH tunnel.
+fn names_this_machine(own: &str, head: &Parts) -> bool {
+    let is_this_machine = |authority: &Authority| {
+        let host = authority.host().trim_matches(['[', ']']);
+        let is_own = own.eq_ignore_ascii_case(host);
+        let is_loopback = |address: IpAddr| address.to_canonical().is_loopback();
+        !authority.as_str().contains('@')
+            && (host.eq_ignore_ascii_case("localhost")
+                || host.parse().is_ok_and(is_loopback)
+                || is_own)
+    };
+    let mut hosts = head.headers.get_all(HOST).iter();
+    let (Some(host), None) = (hosts.next(), hosts.next()) else {
+        return false;
+    };
+    Authority::try_from(host.as_bytes()).is_ok_and(|host| is_this_machine(&host))
+        && head.uri.authority().is_none_or(is_this_machine)
+}
+
 fn error_response(media_type: &'static str, error: &Error) -> Response<Full<Bytes>> {
     let status = StatusCode::from_u16(error.code.status());
     let status = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
@@ -434,4 +454,31 @@ async fn receive(mut body: Incoming) -> Result<Bytes, Error> {
 
 fn busy() -> Error {
     Code::Timeout.because("Too many large requests and responses are under way. Try again")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_loopback_names_are_this_machine() {
+        let is_accepted = |hosts: &[&str]| {
+            let request =
+                (hosts.iter()).fold(Request::builder(), |it, host| it.header(HOST, *host));
+            names_this_machine("127.0.0.1", &request.body(()).unwrap().into_parts().0)
+        };
+        for host in ["LOCALHOST", "127.0.0.1:1", "127.8.0.1", "[::1]:8081"] {
+            assert!(is_accepted(&[host]), "{host}");
+        }
+        for host in [
+            "",
+            "foreign.test:8081",
+            "localhost.foreign.test",
+            "foreign.test@localhost",
+            "0.0.0.0:8081",
+        ] {
+            assert!(!is_accepted(&[host]), "{host}");
+        }
+        assert!(!is_accepted(&[]) && !is_accepted(&["localhost", "foreign.test"]));
+    }
 }

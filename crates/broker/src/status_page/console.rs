@@ -35,7 +35,7 @@ use crate::config::BrokerConfig;
 use crate::network::NetworkResources;
 use crate::telemetry::http::console::{self, Arrival, Body, Responding};
 use crate::telemetry::http::html::under;
-use crate::telemetry::http::{self, record_access, short_pages};
+use crate::telemetry::http::{self, access, short_pages};
 use admission::{Admission, Admitted};
 use routes::Route;
 use session::{Answer, Connector, Session};
@@ -163,7 +163,7 @@ impl Console {
 
     async fn status_page(&self, visitor: Visitor, head: &Parts) -> Result<Response<Body>, Refusal> {
         admission::check_request(head, false)?;
-        let refusal = record_access::refusal_after_login(&self.config, &head.headers);
+        let refusal = access::refusal_of_records(&self.config, &head.headers);
         if let Some(reason) = refusal.filter(|_| http::shows_records(head.uri.path())) {
             return Err((StatusCode::FORBIDDEN, reason.to_owned()));
         }
@@ -197,8 +197,8 @@ impl Console {
         let route = Route::find(head.uri.path())
             .ok_or((StatusCode::NOT_FOUND, "Page not found.".to_owned()))?;
         admission::check_request(head, matches!(route, Route::Form(_)))?;
-        if let Some(reason) = record_access::refusal_after_login(&self.config, &head.headers)
-            && (route.reads_records() || record_access::is_of_foreign_page(&head.headers))
+        if let Some(reason) = access::refusal_of_records(&self.config, &head.headers)
+            && (route.reads_records() || access::is_of_foreign_page(&head.headers))
         {
             return Err((StatusCode::FORBIDDEN, reason.to_owned()));
         }

@@ -23,7 +23,6 @@ use crate::broker::recent_changes::RecentChanges;
 use crate::broker::recent_connections::ANY_CONNECTION;
 use crate::cluster_health::{Controllers, assess};
 use crate::computation::spawn;
-use crate::config::console::CONSOLE_LOGIN_FEATURE;
 use crate::config::sasl::external_logins::{GROUPS_CLAIM, GROUPS_CLAIM_REQUIRED, UNKNOWN_GROUPS};
 use crate::config::{BrokerConfig, schema_validation};
 use crate::lock::lock;
@@ -58,7 +57,6 @@ impl Collect for Pages {
         found.extend(of_settings(broker.config()));
         found.extend(of_group_acls(&broker));
         found.extend(of_unknown_groups(&broker));
-        found.extend(of_open_page(&broker));
         found.extend(of_missing_registry(&broker));
         {
             let samples = self.history.lock();
@@ -142,24 +140,6 @@ fn of_missing_registry(broker: &Broker) -> Option<Problem> {
         problem.severity = Severity::Problem;
     }
     (!names.is_empty()).then_some(problem)
-}
-
-/// The login of another node's console does not protect the page of this one, which shows the same cluster.
-fn of_open_page(broker: &Broker) -> Option<Problem> {
-    let config = broker.config();
-    let image = broker.metadata().cache.image();
-    let is_protected = config.ottla.ottla_http_password.is_some() || config.has_console_login();
-    config
-        .http_listener()
-        .filter(|it| !it.is_loopback() && !is_protected)?;
-    let mut features = image.cluster.brokers().flat_map(|it| &it.record().features);
-    features.any(|it| it.name == CONSOLE_LOGIN_FEATURE).then(|| {
-        let text = "other machines can read the status page without a login, although the console of another node has one";
-        Problem::new(Kind::DoubtfulSetting, Subject::Node, text).with_advice(
-            "The page shows the topics, clients and events of the whole cluster. Turn the console on here too, set \
-             ottla.http.password, or put ottla.http.listener on a loopback address.",
-        )
-    })
 }
 
 impl LastScrape {

@@ -433,14 +433,7 @@ fn with_tls_and_a_login_only_the_health_checks_are_open() {
     );
     let http = address(&process.wait_for("ready"), "http");
     let secure = |path, login| get_with_tls(http, &issued.ca, path, login);
-    for path in [
-        "/",
-        "/topics",
-        "/metrics",
-        "/config",
-        "/version",
-        "/status.js",
-    ] {
+    for path in ["/", "/topics", "/metrics", "/config", "/version"] {
         assert!(get(http, path).starts_with("HTTP/1.1 400 "), "{path}");
         let response = secure(path, None);
         assert!(

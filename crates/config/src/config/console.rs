@@ -6,15 +6,12 @@ use super::{BrokerConfig, Listener, Origin, Password, Value};
 pub const KEY: &str = "ottla.http.console.enable";
 /// The key of its password, which also turns it on.
 pub const PASSWORD_KEY: &str = "ottla.http.console.password";
-/// The feature by which a broker tells the others that its console has a login.
-#[doc(hidden)]
-pub const CONSOLE_LOGIN_FEATURE: &str = "ottla.console.login";
 
 /// How the visitors of the console log in.
 #[derive(Clone, Debug)]
 pub enum ConsoleLogin<'a> {
-    /// Not at all. They have to be on this machine, and are anonymous.
-    Local,
+    /// With the token that the node prints at startup. They are anonymous.
+    Token,
     /// With the password of the console. They are anonymous.
     Password(&'a Password),
     /// As the users of this listener.
@@ -41,15 +38,14 @@ impl BrokerConfig {
                 Ok(self
                     .console_login(None)
                     .ok()
-                    .filter(|it| is_open && matches!(it, ConsoleLogin::Local)))
+                    .filter(|it| is_open && matches!(it, ConsoleLogin::Token)))
             }
             _ => self.console_login(password).map(Some),
         }
     }
 
     /// Whether the console is on and has a login, which all status pages of this node then need.
-    #[doc(hidden)]
-    pub fn has_console_login(&self) -> bool {
+    pub(super) fn has_console_login(&self) -> bool {
         matches!(
             self.console(),
             Ok(Some(ConsoleLogin::Password(_) | ConsoleLogin::Users(_)))
@@ -79,7 +75,12 @@ impl BrokerConfig {
                 "{PASSWORD_KEY} would bypass the logins of the listener {}. Set {KEY}=true instead, and visitors log in as its users",
                 listener.name
             )),
-            (Some(listener), None) => Ok(ConsoleLogin::Users(listener)),
+            (Some(listener), None) => {
+                if let Some(endpoint) = self.http_listener().filter(|_| !self.is_https()) {
+                    self.check_cleartext_logins("ottla.http.listener", &endpoint, listener)?;
+                }
+                Ok(ConsoleLogin::Users(listener))
+            }
             (None, Some(password)) if password.reveal().is_empty() => {
                 Err(format!("{PASSWORD_KEY} is empty"))
             }
@@ -90,15 +91,7 @@ impl BrokerConfig {
             (None, None) if of_page.is_some() => Err(format!(
                 "the console needs {PASSWORD_KEY}, because ottla.http.password allows no changes"
             )),
-            (None, None) if !self.http_path_prefix().is_empty() => Err(format!(
-                "the console needs {PASSWORD_KEY}, because ottla.http.path.prefix says that it is behind a proxy"
-            )),
-            (None, None) if self.http_listener().is_some_and(|it| it.is_loopback()) => {
-                Ok(ConsoleLogin::Local)
-            }
-            (None, None) => Err(format!(
-                "the console needs {PASSWORD_KEY}, because other machines can reach ottla.http.listener"
-            )),
+            (None, None) => Ok(ConsoleLogin::Token),
         }
     }
 }
@@ -122,14 +115,11 @@ mod tests {
             (&[][..], "None"),
             (&[of_page], "None"),
             (&[password, (KEY, "false")], "None"),
-            (&[on], "Local"),
+            (&[on], "Token"),
             (&[password, reachable], "Password"),
-            (&[on, sasl, scram, reachable], "Users"),
-            (&[on, reachable], "other machines"),
-            (
-                &[on, ("ottla.http.path.prefix", "/kafka")],
-                "behind a proxy",
-            ),
+            (&[on, sasl, scram], "Users"),
+            (&[on, sasl, scram, reachable], "unencrypted"),
+            (&[on, reachable], "Token"),
             (&[on, of_page], "allows no changes"),
             (&[password, of_page], "must differ"),
             (&[on, (PASSWORD_KEY, "")], "is empty"),

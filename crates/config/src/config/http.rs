@@ -1,6 +1,6 @@
 //! The HTTP listener: its address, whether it uses TLS, and its login.
 
-use super::{BrokerConfig, Endpoint};
+use super::{BrokerConfig, Endpoint, Listener, SecurityProtocol};
 use crate::key_name;
 
 /// The name under which the HTTP listener has its own `ssl.*` keys: `listener.name.http.ssl.keystore.location`.
@@ -27,6 +27,56 @@ impl BrokerConfig {
         (is_exposed && self.ottla.ottla_http_password.is_some()).then_some(
             "ottla.http.password travels unencrypted: begin ottla.http.listener with https://",
         )
+    }
+
+    /// Whether the Kafka listeners may refuse something to a client that can reach the HTTP listener.
+    pub fn is_secured(&self) -> bool {
+        let asks_for_certificate = |listener: &Listener| {
+            let value = self.value_for_listener(&listener.name, key_name!("ssl.client.auth"));
+            listener.protocol == SecurityProtocol::Ssl
+                && value.is_some_and(|it| it.to_string() != "none")
+        };
+        let is_only_local = self.open_listeners().all(|it| it.endpoint.is_loopback());
+        !self.security.authorizer_class_name.is_empty()
+            || (self.listeners.all.iter())
+                .any(|it| it.protocol.uses_sasl() || asks_for_certificate(it))
+            || is_only_local && self.http_listener().is_some_and(|it| !it.is_loopback())
+    }
+
+    /// Whether the HTTP listener has no password of any kind, and takes the token that the node prints instead.
+    pub fn uses_http_token(&self) -> bool {
+        self.ottla.ottla_http_password.is_none() && !self.has_console_login()
+    }
+
+    /// Whether the status page shows records to anybody.
+    pub fn shows_records(&self) -> bool {
+        self.ottla.ottla_http_records_enable != Some(false)
+    }
+
+    /// Refuses to take the logins of `listener` without TLS at `endpoint`, the value of `key`, if the network would see
+    /// secrets there that it does not see on that listener.
+    pub(super) fn check_cleartext_logins(
+        &self,
+        key: &str,
+        endpoint: &Endpoint,
+        listener: &Listener,
+    ) -> Result<(), String> {
+        let mechanisms =
+            self.value_for_listener(&listener.name, key_name!("sasl.enabled.mechanisms"));
+        let mechanisms = mechanisms
+            .map(|it| it.to_string().to_ascii_uppercase())
+            .unwrap_or_default();
+        let hides_secrets = listener.protocol == SecurityProtocol::SaslSsl
+            || listener.protocol.uses_sasl()
+                && ["SCRAM", "GSSAPI"].iter().any(|it| mechanisms.contains(it));
+        if !hides_secrets || endpoint.is_loopback() || self.ottla.ottla_http_cleartext_logins_enable
+        {
+            return Ok(());
+        }
+        Err(format!(
+            "{key}: the passwords and tickets of the listener {} would cross the network unencrypted. Use https:// or a loopback address. Behind a proxy that terminates TLS, set ottla.http.cleartext.logins.enable=true",
+            listener.name
+        ))
     }
 
     /// What all links of the status page begin with: nothing, or a path without a final slash.
@@ -99,6 +149,49 @@ mod tests {
             let config = BrokerConfig::with_overrides([("ottla.http.listener", text)]).unwrap();
             assert_eq!(config.is_https(), is_https, "{text}");
             assert_eq!(config.http_listener().unwrap().port, 1);
+        }
+    }
+
+    #[test]
+    fn logins_that_kafka_protects_need_tls_beyond_loopback() {
+        let console = ("ottla.http.console.enable", "true");
+        let opt_out = ("ottla.http.cleartext.logins.enable", "true");
+        let users =
+            "org.apache.kafka.common.security.plain.PlainLoginModule required user_a=\"b\";";
+        for key in ["ottla.http.listener", "ottla.schema.registry.listener"] {
+            for (protocol, mechanism, address, more, is_refused) in [
+                ("SASL_PLAINTEXT", "SCRAM-SHA-512", ":1", None, true),
+                ("SASL_PLAINTEXT", "PLAIN,GSSAPI", ":1", None, true),
+                ("SASL_SSL", "PLAIN", "http://:1", None, true),
+                ("SASL_SSL", "SCRAM-SHA-512", "https://:1", None, false),
+                ("SASL_PLAINTEXT", "PLAIN", ":1", None, false),
+                ("SASL_PLAINTEXT", "SCRAM-SHA-512", "[::1]:1", None, false),
+                (
+                    "SASL_PLAINTEXT",
+                    "SCRAM-SHA-512",
+                    ":1",
+                    Some(opt_out),
+                    false,
+                ),
+            ] {
+                let settings = [
+                    console,
+                    (key, address),
+                    ("listeners", "A://:2"),
+                    ("inter.broker.listener.name", "A"),
+                    ("listener.security.protocol.map", &format!("A:{protocol}")),
+                    ("sasl.enabled.mechanisms", mechanism),
+                    ("listener.name.a.plain.sasl.jaas.config", users),
+                ];
+                let error = BrokerConfig::with_overrides(settings.into_iter().chain(more)).err();
+                let error = error.map(|it| it.to_string()).unwrap_or_default();
+                let expected = format!("{key}: the passwords and tickets");
+                assert_eq!(
+                    error.contains(&expected),
+                    is_refused,
+                    "{settings:?}: {error}"
+                );
+            }
         }
     }
 

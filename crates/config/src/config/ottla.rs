@@ -12,11 +12,14 @@ config_keys! {
         ottla_http_listener: String, "ottla.http.listener" = "127.0.0.1:9404", ReadOnly, Any, Applied;
         /// User name for HTTP authentication. Defaults to `ottla` if only a password is set.
         ottla_http_username: Option<String>, "ottla.http.username" = null, ReadOnly, NonEmpty, Applied;
-        /// Password for HTTP authentication. Without one, anyone who can reach the listener can view its pages.
+        /// Password for the status page and the metrics. Without one, the node prints a URL with a token at startup.
         ottla_http_password: Option<Password>, "ottla.http.password" = null, ReadOnly, Any, Applied;
-        /// Whether the status page can show records. Without ottla.http.password, the page shows records only on a
-        /// loopback address, and only if the broker neither authenticates nor authorizes its clients.
-        ottla_http_records_enable: bool, "ottla.http.records.enable" = true, ReadOnly, Any, Applied;
+        /// Whether the status page can show records. If unset, a secured broker shows them only to console users, as their
+        /// ACLs allow. With true, ottla.http.password opens all records there, regardless of ACLs.
+        ottla_http_records_enable: Option<bool>, "ottla.http.records.enable" = null, ReadOnly, Any, Applied;
+        /// Whether the console and the schema registry may accept Kafka logins from other machines without TLS, although
+        /// the Kafka listener protects them with TLS, SCRAM or Kerberos. Use it behind a proxy that terminates TLS.
+        ottla_http_cleartext_logins_enable: bool, "ottla.http.cleartext.logins.enable" = false, ReadOnly, Any, Applied;
         /// URL of an external schema registry that the status page uses to decode records. It can include a user and
         /// password. Defaults to this broker's own registry.
         ottla_http_schema_registry_url: Option<Password>, "ottla.http.schema.registry.url" = null, ReadOnly, Any, Applied;
@@ -144,8 +147,8 @@ config_keys! {
         /// cluster scrub --start`.
         Long "ottla.scrub.interval.ms" = 604800000, ClusterWide, AtLeast(-1), Applied;
         /// Whether to enable the web console, in which status page users can produce records and manage topics and
-        /// groups. With SASL, they authenticate as Kafka users. Otherwise they must connect from this machine or use
-        /// ottla.http.console.password.
+        /// groups. With SASL, they authenticate as Kafka users. Otherwise they need the token that the node prints at
+        /// startup, or ottla.http.console.password.
         Boolean "ottla.http.console.enable" = false, ReadOnly, Any, Applied;
         /// Console password for a broker without authentication. Setting it enables the console.
         Password "ottla.http.console.password" = null, ReadOnly, Any, Applied;

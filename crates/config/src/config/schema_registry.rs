@@ -99,6 +99,9 @@ impl BrokerConfig {
             "" | "https" => has_tls(model),
             _ => return Err(unreadable()),
         };
+        if !is_https {
+            self.check_cleartext_logins(KEY, &endpoint, model)?;
+        }
         Ok(Some(RegistryListener {
             endpoint,
             other_ports,
@@ -122,12 +125,6 @@ impl RegistryListener<'_> {
         if !self.is_https && others().any(has_tls) {
             warnings.push(
                 "the schema registry has no TLS, although a listener of the broker has".to_owned(),
-            );
-        }
-        if !self.is_https && is_reachable && self.model.protocol.uses_sasl() {
-            warnings.push(
-                "passwords travel to the schema registry unencrypted, also those of SCRAM users"
-                    .to_owned(),
             );
         }
         if is_reachable && self.model.endpoint.is_loopback() {

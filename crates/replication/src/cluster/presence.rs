@@ -19,7 +19,6 @@ use super::controller_channel::CurrentLeader;
 use crate::client::{ClientConfig, ClientError, Connection};
 use crate::clock::Clock;
 use crate::computation::spawn;
-use crate::config::console::CONSOLE_LOGIN_FEATURE;
 use crate::config::{BrokerConfig, Endpoint};
 use crate::metadata::broker_epoch::BrokerEpoch;
 use crate::metadata::controller::{
@@ -218,9 +217,6 @@ pub(super) fn own_features(config: &BrokerConfig) -> Vec<&'static str> {
     }
     if config.has_schema_registry() {
         names.push(SCHEMAS_FEATURE);
-    }
-    if config.has_console_login() {
-        names.push(CONSOLE_LOGIN_FEATURE);
     }
     names
 }

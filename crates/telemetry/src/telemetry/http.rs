@@ -9,12 +9,12 @@
 //! checks; with `?caught-up` the node must also have been in sync since its start |
 //! | `/v1/status/ready` | the same status under Redpanda's path, for the health checks of Compose files |
 //! | `/version` | version and build information as JSON |
-//! | `/config` | every key with its value and source; secrets are hidden, and beyond loopback security settings are left out |
+//! | `/config` | every key with its value and source, without secrets and security settings |
 //! | `/` | status pages for people ([`StatusPages`]) |
-//! | `/topics/NAME/records`, `/schemas/ID` | records and their schemas, for those whom `record_access.rs` admits |
+//! | `/topics/NAME/records`, `/schemas/ID` | records and their schemas |
 //! | `/console/...` | forms that change things, if the console is on. It then has logins of its own for all pages |
 //!
-//! With TLS or a login, a request that lacks them gets only the status of the health checks, which probes need.
+//! `routes.rs` has the table of all paths, and `access.rs` decides how much a request may see.
 //!
 //! Connections, header sizes and timeouts are limited. Only the console reads request bodies.
 //!
@@ -22,7 +22,7 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,7 +51,9 @@ use crate::shutdown::Shutdown;
 use connections::{Connections, Place};
 use login::Login;
 use routes::route;
+use token::Token;
 
+pub mod access;
 #[doc(hidden)]
 pub mod connections;
 #[doc(hidden)]
@@ -60,11 +62,12 @@ pub mod console;
 pub mod html;
 #[doc(hidden)]
 pub mod login;
-#[doc(hidden)]
-pub mod record_access;
 mod routes;
 #[doc(hidden)]
 pub mod short_pages;
+mod token;
+
+pub use routes::paths;
 
 /// Maximum size of the request line and headers, bytes. A SASL listener accepts a token or a ticket of 64 KiB, which
 /// takes 86 KiB in Base64.
@@ -130,6 +133,7 @@ pub struct StatusPage {
 pub struct HttpServer {
     listener: TcpListener,
     certificates: Option<Certificates>,
+    token: Option<Token>,
 }
 
 impl std::fmt::Debug for HttpServer {
@@ -157,8 +161,7 @@ struct SharedContext {
     renderings: Arc<Semaphore>,
     certificates: Option<Certificates>,
     login: Option<Login>,
-    /// Only this machine can connect.
-    is_loopback: bool,
+    token: Option<Token>,
 }
 
 impl HttpServer {
@@ -174,6 +177,7 @@ impl HttpServer {
         Ok(Self {
             listener: bound?,
             certificates: None,
+            token: None,
         })
     }
 
@@ -185,6 +189,21 @@ impl HttpServer {
         }
     }
 
+    /// Creates the token, if `config` has no password instead. Returns the URL of the status page, with that token.
+    pub fn issue_token(&mut self, config: &BrokerConfig) -> io::Result<String> {
+        let mut address = self.local_addr()?;
+        self.token = Token::new(config, address.port());
+        if address.ip().is_unspecified() {
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        let scheme = if config.is_https() { "https" } else { "http" };
+        let query = self.token.as_ref().map(Token::query).unwrap_or_default();
+        Ok(format!(
+            "{scheme}://{address}{}/{query}",
+            config.http_path_prefix()
+        ))
+    }
+
     /// The bound address, with the actual port.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.listener.local_addr()
@@ -192,14 +211,13 @@ impl HttpServer {
 
     /// Serves until `shutdown` is requested, which also closes open connections.
     pub async fn serve(self, context: HttpContext, shutdown: Shutdown) {
-        let address = self.local_addr();
-        if let Ok(address) = &address {
+        if let Ok(address) = self.local_addr() {
             let _ = context.telemetry.http_port.set(address.port());
         }
         let context = SharedContext {
             certificates: self.certificates.clone(),
             login: Login::of(&context.config),
-            is_loopback: address.is_ok_and(|address| address.ip().to_canonical().is_loopback()),
+            token: self.token.clone(),
             context,
             scrapes: Arc::new(Semaphore::new(MAX_SCRAPES)),
             renderings: Arc::new(Semaphore::new(MAX_RENDERINGS)),

@@ -47,6 +47,8 @@ pub struct Page {
     /// The time of this scrape.
     pub now: Timestamp,
     partitions: bool,
+    /// Whether it has the series that name a topic, a group, a user or a client.
+    has_names: bool,
     registry: Registry,
     /// The series that are not in the registry.
     table: SeriesTable,
@@ -59,6 +61,8 @@ pub struct Page {
 pub struct Labels {
     names: &'static [&'static str],
     text: String,
+    /// Whether they name a topic, a group, a user or a client.
+    has_names: bool,
 }
 
 impl Labels {
@@ -70,7 +74,9 @@ impl Labels {
 
     fn of_metric(metric: &'static Metric, values: &[&str]) -> Self {
         let mut text = String::new();
+        let mut has_names = false;
         for (name, value) in pairs(metric, values) {
+            has_names = has_names || is_name(name, value);
             text.push(if text.is_empty() { '{' } else { ',' });
             push_label(&mut text, name, value);
         }
@@ -78,7 +84,11 @@ impl Labels {
             text.push('}');
         }
         let names = metric.labels;
-        Self { names, text }
+        Self {
+            names,
+            text,
+            has_names,
+        }
     }
 }
 
@@ -89,9 +99,18 @@ impl Page {
             monotonic,
             now,
             partitions,
+            has_names: true,
             registry: Registry::new(),
             table: SeriesTable::new(),
             limits: Vec::new(),
+        }
+    }
+
+    /// The same without the series that name a topic, a group, a user or a client.
+    pub(super) fn without_names(self) -> Self {
+        Self {
+            has_names: false,
+            ..self
         }
     }
 
@@ -106,7 +125,13 @@ impl Page {
         let metric = name.metric();
         debug_assert_eq!(labels.names, metric.labels, "labels of {}", metric.name);
         if self.wants(name) {
-            self.table.add(name as usize, &labels.text, &value);
+            self.add_series(name as usize, labels, &value);
+        }
+    }
+
+    fn add_series(&mut self, metric: usize, labels: &Labels, value: &dyn Display) {
+        if self.has_names || !labels.has_names {
+            self.table.add(metric, &labels.text, value);
         }
     }
 
@@ -149,7 +174,7 @@ impl Page {
     #[doc(hidden)]
     pub fn labelled(&mut self, name: PrivateName, labels: &[&str], value: i64) {
         let labels = Labels::of_metric(name.metric(), labels);
-        self.table.add(name.index(), &labels.text, &value);
+        self.add_series(name.index(), &labels, &value);
     }
 
     /// Adds a gauge with a signed value.
@@ -181,6 +206,8 @@ impl Page {
         let mut labels = Labels::of(name, labels);
         let mut names: Vec<String> = labels.names.iter().map(|name| (*name).to_owned()).collect();
         labels.text.pop();
+        // A client has chosen them.
+        labels.has_names = true;
         for (label, value) in more {
             let label = label_name(label);
             if label.is_empty() || names.contains(&label) {
@@ -255,6 +282,13 @@ fn pairs<'a>(
         metric.name
     );
     metric.labels.iter().copied().zip(values.iter().copied())
+}
+
+/// Whether a label has a name that a client has chosen. `Replica` is Kafka's client id for the replica fetchers.
+fn is_name(label: &str, value: &str) -> bool {
+    !value.is_empty()
+        && GROWING_LABELS.contains(&label)
+        && (label, value) != ("clientId", "Replica")
 }
 
 fn push_label(text: &mut String, name: &str, value: &str) {

@@ -1,8 +1,8 @@
-//! Who may use the console, and from where.
+//! Who may use the console.
 
 use std::sync::Arc;
 
-use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
+use hyper::header::{AUTHORIZATION, HOST, HeaderMap, HeaderValue, ORIGIN, WWW_AUTHENTICATE};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 
@@ -13,16 +13,17 @@ use crate::security::Principal;
 use crate::security::sasl::http_login::{HttpClient, HttpLoginError, Refusal};
 use crate::security::sasl::oauthbearer::SigningKeys;
 use crate::status_page::visitor::Visitor;
+use crate::telemetry::http::CHALLENGE;
+use crate::telemetry::http::access::Credential;
 use crate::telemetry::http::console::Arrival;
 use crate::telemetry::http::login::Login;
-use crate::telemetry::http::{CHALLENGE, record_access};
 use crate::telemetry::problem::sentence;
 
 const SERVICE: &str = "the console";
 
 /// See [`ConsoleLogin`].
 pub(super) enum Admission {
-    Local,
+    Token,
     Password(Login),
     Users(Arc<UserLogin>),
 }
@@ -41,13 +42,14 @@ impl Admission {
     pub(super) fn of(broker: &Broker, keys: &SigningKeys) -> Option<Self> {
         let config = broker.config();
         let login = config.console().ok()??;
-        if !config.is_https() && !config.http_listener()?.is_loopback() {
+        if !config.uses_http_token() && !config.is_https() && !config.http_listener()?.is_loopback()
+        {
             tracing::warn!(
                 "passwords travel to the console unencrypted: begin ottla.http.listener with https://"
             );
         }
         Some(match login {
-            ConsoleLogin::Local => Self::Local,
+            ConsoleLogin::Token => Self::Token,
             ConsoleLogin::Password(password) => Self::Password(Login::with(config, password)),
             ConsoleLogin::Users(listener) => {
                 Self::Users(UserLogin::start(broker, SERVICE, &listener.name, keys)?)
@@ -69,16 +71,13 @@ impl Admission {
         };
         let refusal = (StatusCode::UNAUTHORIZED, advice);
         let client = match (self, head.headers.get(AUTHORIZATION)) {
-            _ if arrival.has_page_login => return Admitted::Reader(refusal),
-            (Self::Local, _)
-                if arrival.peer.is_loopback()
-                    && record_access::is_direct(broker.config(), head) =>
-            {
+            _ if arrival.credential == Credential::Password => return Admitted::Reader(refusal),
+            (Self::Token, _) if arrival.credential == Credential::Token => {
                 HttpClient::from(Principal::anonymous())
             }
-            (Self::Local, _) => {
+            (Self::Token, _) => {
                 let reason = format!(
-                    "Without a login, the console works only at localhost, and not through a proxy. Set {PASSWORD_KEY}."
+                    "Open the URL with the token that the node has printed at startup, or set {PASSWORD_KEY}."
                 );
                 return Admitted::Reader((StatusCode::FORBIDDEN, reason));
             }
@@ -142,6 +141,18 @@ fn is_same_origin(headers: &HeaderMap) -> bool {
     // Browsers send it over TLS and to localhost.
     match headers.get("sec-fetch-site") {
         Some(site) => site == "same-origin",
-        None => record_access::is_origin_the_host(headers),
+        None => is_origin_the_host(headers),
     }
+}
+
+/// Whether the page that has sent a request is at the address that the request names.
+fn is_origin_the_host(headers: &HeaderMap) -> bool {
+    let text = |name: &str| headers.get(name)?.to_str().ok();
+    let Some((_, origin)) = text(ORIGIN.as_str()).and_then(|it| it.split_once("://")) else {
+        return false;
+    };
+    let mut hosts = [HOST.as_str(), "x-forwarded-host"]
+        .into_iter()
+        .filter_map(text);
+    hosts.any(|host| host.eq_ignore_ascii_case(origin))
 }

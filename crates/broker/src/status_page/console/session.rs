@@ -197,8 +197,7 @@ impl Session {
     }
 
     fn may_read(&self, topic: &str) -> bool {
-        self.config.ottla.ottla_http_records_enable
-            && self.visitor.may(Operation::Read, Resource::Topic(topic))
+        self.config.shows_records() && self.visitor.may(Operation::Read, Resource::Topic(topic))
     }
 
     /// All records that `ottla consume` prints with this command line. Fails if some are missing. Blocks.

@@ -17,6 +17,8 @@ use crate::server::RunningBroker;
 use crate::shutdown::Shutdown;
 use crate::telemetry::http::{HttpContext, HttpServer};
 
+mod access;
+
 const ON: (&str, &str) = ("ottla.http.console.enable", "true");
 const SECURED: [(&str, &str); 7] = [
     ("listeners", "SASL_PLAINTEXT://127.0.0.1:0"),
@@ -41,6 +43,8 @@ const FIELDS: &str = "topic=new&partitions=2&configs=retention.ms%3D1d&value=con
 struct Site {
     broker: RunningBroker,
     address: SocketAddr,
+    /// Path and query of the URL that the node would print.
+    printed: String,
     _runtime: Runtime,
     _dir: TempDir,
 }
@@ -56,8 +60,8 @@ impl Site {
             ("log.dirs", dir.path().to_str().unwrap()),
         ];
         let config = BrokerConfig::with_overrides(own.iter().chain(settings).copied()).unwrap();
-        let (broker, address) = runtime.block_on(async {
-            let server = HttpServer::bind(&config.http_listener().unwrap())
+        let (broker, address, url) = runtime.block_on(async {
+            let mut server = HttpServer::bind(&config.http_listener().unwrap())
                 .await
                 .unwrap();
             let (broker, address) = (
@@ -65,16 +69,18 @@ impl Site {
                 server.local_addr().unwrap(),
             );
             broker.loaded().await;
+            let url = server.issue_token(&config).unwrap();
             let context = HttpContext {
                 telemetry: Arc::clone(broker.telemetry()),
                 config: Arc::new(config),
             };
             tokio::spawn(server.serve(context, Shutdown::new()));
-            (broker, address)
+            (broker, address, url)
         });
         Self {
             broker,
             address,
+            printed: url.replace(&format!("http://{address}"), ""),
             _runtime: runtime,
             _dir: dir,
         }
@@ -82,19 +88,23 @@ impl Site {
 
     /// The status and the whole response.
     fn ask(&self, method: &str, path: &str, headers: &str, body: &str) -> (u16, String) {
-        let host = if headers.contains("Host:") {
-            ""
-        } else {
-            "Host: localhost\r\n"
-        };
+        let separator = if path.contains('?') { '&' } else { '?' };
         let (mut stream, mut response) = (TcpStream::connect(self.address).unwrap(), String::new());
-        let head =
-            format!("{method} {path}?{QUERY} HTTP/1.1\r\n{host}{headers}Connection: close\r\n");
+        let head = format!(
+            "{method} {path}{separator}{QUERY} HTTP/1.1\r\nHost: localhost\r\n{headers}Connection: close\r\n"
+        );
         stream
             .write_all(format!("{head}Content-Length: {}\r\n\r\n{body}", body.len()).as_bytes())
             .unwrap();
         stream.read_to_string(&mut response).unwrap();
         (response[9..12].parse().unwrap(), response)
+    }
+
+    /// The header that a browser sends after it has opened the printed URL.
+    fn cookie(&self) -> String {
+        let (_, response) = self.ask("GET", &self.printed, "", "");
+        let (_, cookie) = response.split_once("set-cookie: ").unwrap();
+        format!("Cookie: other=1; {}\r\n", cookie.split(';').next().unwrap())
     }
 
     /// A complete form for `path`, with the ticket of `page`.
@@ -140,6 +150,7 @@ fn every_route_is_guarded() {
         ("ottla.http.password", "p"),
     ]);
     let (admin, denied, prometheus) = (login("admin:a"), login("denied:d"), login("ottla:p"));
+    let cookie = local.cookie();
     for (path, route) in ROUTES {
         let refuses = |site: &Site, owner: &str, headers: &str, statuses: [u16; 2]| {
             let posted = site.ask(
@@ -155,19 +166,12 @@ fn every_route_is_guarded() {
             );
         };
         refuses(&off, "", "", [403, 405]);
-        refuses(
-            &local,
-            "",
-            "Origin: https://proxy.test\r\nSec-Fetch-Site: same-origin\r\n",
-            [403; 2],
-        );
-        refuses(&local, "", "Host: rebound.test\r\n", [403; 2]);
-        refuses(&local, "", "X-Forwarded-For: 192.0.2.1\r\n", [403; 2]);
+        refuses(&local, &cookie, "", [403; 2]);
         for (site, owner) in [(&secured, &admin), (&with_password, &login("ottla:c"))] {
             refuses(site, owner, "", [401; 2]);
             refuses(site, owner, &prometheus, [401; 2]);
         }
-        for (site, owner) in [(&local, ""), (&secured, &admin)] {
+        for (site, owner) in [(&local, &cookie), (&secured, &admin)] {
             for foreign in [
                 "",
                 "Origin: null\r\n",
@@ -228,53 +232,29 @@ fn every_route_is_guarded() {
 }
 
 #[test]
-fn the_status_pages_need_a_login_and_follow_the_acls() {
-    let site = Site::start(&SECURED);
-    for path in ["/", "/topics", "/events"] {
-        assert_eq!(site.ask("GET", path, "", "").0, 401);
-        for (user, sees) in [("admin:a", true), ("ottla:p", true), ("denied:d", false)] {
-            assert_eq!(
-                site.ask("GET", path, &login(user), "").1.contains("orders"),
-                sees,
-                "{path} {user}"
-            );
-        }
-    }
-    for path in [
-        "/topics/orders",
-        "/topics/orders/records",
-        "/clients",
-        "/groups/billing",
-    ] {
-        assert_eq!(
-            site.ask("GET", path, &login("denied:d"), "").0,
-            404,
-            "{path}"
-        );
-    }
-    assert_eq!(site.ask("GET", "/", &login("admin:wrong"), "").0, 401);
-}
-
-#[test]
 fn a_form_is_carried_out_once_and_has_a_limit() {
     let (site, path) = (Site::start(&[ON]), "/console/write");
-    let form = site.new_form(path, "");
+    let cookie = site.cookie();
+    let (form, headers) = (
+        site.new_form(path, &cookie),
+        format!("{cookie}{OWN_ORIGIN}"),
+    );
     assert_eq!(
         site.ask(
             "POST",
             path,
-            OWN_ORIGIN,
+            &headers,
             &format!("{form}&key={}", "x".repeat(MAX_FORM_BYTES))
         )
         .0,
         413
     );
     for is_repeated in [false, true] {
-        let (status, response) = site.ask("POST", path, OWN_ORIGIN, &form);
+        let (status, response) = site.ask("POST", path, &headers, &form);
         assert_eq!((status, response.contains("repeated")), (303, is_repeated));
     }
     assert_eq!(
-        site.ask("GET", "/console/download", "", "")
+        site.ask("GET", "/console/download", &cookie, "")
             .1
             .matches("confidential")
             .count(),
@@ -285,9 +265,10 @@ fn a_form_is_carried_out_once_and_has_a_limit() {
 #[test]
 fn a_config_that_deletes_records_is_applied_only_once_it_is_confirmed() {
     let site = Site::start(&[ON]);
+    let cookie = site.cookie();
     let post = |path: &str, fields: &str| {
-        let form = format!("{}&{fields}", site.new_form(path, ""));
-        site.ask("POST", path, OWN_ORIGIN, &form)
+        let form = format!("{}&{fields}", site.new_form(path, &cookie));
+        site.ask("POST", path, &format!("{cookie}{OWN_ORIGIN}"), &form)
     };
     assert_eq!(post("/console/write", "").0, 303);
     let configure = |ms, confirmed: &str| {
@@ -317,6 +298,6 @@ fn without_records_none_is_downloaded_or_copied() {
         "/console/send-all",
         "/topics/orders/records",
     ] {
-        assert_eq!(site.ask("GET", path, "", "").0, 403, "{path}");
+        assert_eq!(site.ask("GET", path, &site.cookie(), "").0, 403, "{path}");
     }
 }

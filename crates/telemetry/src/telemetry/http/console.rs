@@ -11,12 +11,12 @@ use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
 
+use super::access::Credential;
 use super::connections::Place;
 
 /// What `/console` says while there is none.
 pub(super) const HOW_TO_TURN_ON: &str = "This page can also write records, change topics and reset offsets. \
-    To allow that, start the broker with --console, or set ottla.http.console.enable=true. If other machines can reach the page, \
-    as in a container, and the broker has no users, set ottla.http.console.password (KAFKA_OTTLA_HTTP_CONSOLE_PASSWORD) instead.";
+    To allow that, start the broker with --console, or set ottla.http.console.enable=true.";
 
 pub type Body = UnsyncBoxBody<Bytes, io::Error>;
 /// The response, or the request if the listener is to answer it as without a console.
@@ -26,8 +26,7 @@ pub type Responding<'a> =
 /// What the listener knows about a request.
 pub struct Arrival<'a> {
     pub peer: IpAddr,
-    /// It has `ottla.http.password`.
-    pub has_page_login: bool,
+    pub credential: Credential,
     pub place: &'a Place,
 }
 

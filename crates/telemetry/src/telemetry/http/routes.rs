@@ -1,4 +1,4 @@
-//! Checks the protection of a request, and answers it by its path.
+//! The table of all paths, with the access that each one needs, and the responses that need no console.
 
 use std::io;
 use std::net::IpAddr;
@@ -8,16 +8,16 @@ use bytes::Bytes;
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use hyper::header::{
-    ACCEPT_ENCODING, ALLOW, AUTHORIZATION, CONTENT_ENCODING, HeaderMap, HeaderValue, VARY,
-    WWW_AUTHENTICATE,
+    ACCEPT_ENCODING, ALLOW, AUTHORIZATION, CONTENT_ENCODING, HeaderMap, HeaderValue, SET_COOKIE,
+    VARY, WWW_AUTHENTICATE,
 };
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode, Uri};
 
+use super::access::{self, Access, Credential};
 use super::connections::Place;
 use super::{
-    CHALLENGE, HttpContext, SharedContext, WRONG_LOGIN_DELAY, console, content, page,
-    record_access, short_pages, shows_records,
+    CHALLENGE, HttpContext, SharedContext, WRONG_LOGIN_DELAY, console, content, page, short_pages,
 };
 use crate::clock::{Clock, SystemClock};
 use crate::config::docs;
@@ -25,6 +25,82 @@ use crate::telemetry::health;
 use crate::telemetry::log::Repeats;
 use crate::telemetry::page::Pieces;
 use crate::version;
+
+#[derive(Clone, Copy)]
+enum Route {
+    Live,
+    Ready,
+    ReadyAsRedpanda,
+    /// A file that all pages use, with its content type.
+    Asset(&'static str, &'static str),
+    Version,
+    Metrics,
+    Config,
+    Page,
+    Records,
+    Console,
+}
+
+/// A `*` stands for any text. The first match counts, and no other path is served.
+const ROUTES: &[(&str, Route)] = &[
+    ("/livez", Route::Live),
+    ("/readyz", Route::Ready),
+    ("/healthz", Route::Ready),
+    ("/v1/status/ready", Route::ReadyAsRedpanda),
+    (
+        "/status.css",
+        Route::Asset("text/css; charset=utf-8", include_str!("status.css")),
+    ),
+    (
+        "/status.js",
+        Route::Asset("text/javascript; charset=utf-8", include_str!("status.js")),
+    ),
+    (
+        "/status.svg",
+        Route::Asset("image/svg+xml", include_str!("status.svg")),
+    ),
+    ("/version", Route::Version),
+    ("/metrics", Route::Metrics),
+    ("/config", Route::Config),
+    ("/", Route::Page),
+    ("/topics", Route::Page),
+    ("/topics/*/records", Route::Records),
+    ("/topics/*", Route::Page),
+    ("/groups", Route::Page),
+    ("/groups/*", Route::Page),
+    ("/clients", Route::Page),
+    ("/clients/connections", Route::Page),
+    ("/events", Route::Page),
+    ("/schemas/*", Route::Records),
+    ("/console", Route::Console),
+    ("/console/*", Route::Console),
+];
+
+/// The patterns of all paths that the listener serves.
+pub fn paths() -> impl Iterator<Item = &'static str> {
+    ROUTES.iter().map(|(path, _)| *path)
+}
+
+impl Route {
+    fn find(path: &str) -> Option<Self> {
+        let matches = |pattern: &str| match pattern.split_once('*') {
+            Some((start, end)) => path.strip_prefix(start).is_some_and(|it| it.ends_with(end)),
+            None => path == pattern,
+        };
+        let found = ROUTES.iter().find(|(pattern, _)| matches(pattern));
+        found.map(|(_, route)| *route)
+    }
+
+    fn needs(self) -> Access {
+        match self {
+            Self::Live | Self::Ready | Self::ReadyAsRedpanda | Self::Asset(..) => Access::Probes,
+            Self::Version | Self::Metrics => Access::Totals,
+            // Here the console only says that it is off or starting.
+            Self::Config | Self::Page | Self::Console => Access::Names,
+            Self::Records => Access::Records,
+        }
+    }
+}
 
 pub(super) async fn route(
     shared: &SharedContext,
@@ -36,42 +112,89 @@ pub(super) async fn route(
     if let Some(uri) = without_prefix(request.uri(), &shared.context.config.http_path_prefix()) {
         *request.uri_mut() = uri;
     }
-    let (lack, path) = (
-        lack(shared, request.headers(), lacks_tls),
-        request.uri().path(),
-    );
-    let has_page_login = lack.is_none() && shared.login.is_some();
-    let console = shared
-        .context
-        .telemetry
-        .console
-        .get()
-        .filter(|_| !lacks_tls);
-    // The visitors of the console need these files too, and do not have the login of the page.
-    if let Some(asset) = asset(path).filter(|_| lack.is_none() || console.is_some()) {
-        return asset.map(|body| Either::Left(Either::Left(body)));
-    }
-    if let Some(console) = console
-        && (is_status_page(path) || console::is_its_path(path))
-    {
-        let arrival = console::Arrival {
-            peer,
-            has_page_login,
-            place,
+    let route = Route::find(request.uri().path());
+    if lacks_tls {
+        place.used(false);
+        let response = match route {
+            Some(probe @ (Route::Live | Route::Ready | Route::ReadyAsRedpanda)) => {
+                respond(shared, &request.into_parts().0, probe, Access::Probes).await
+            }
+            _ => {
+                let reason = "this listener uses TLS: begin the address with https://\n";
+                text(StatusCode::BAD_REQUEST, reason).map(Either::Left)
+            }
         };
+        return response.map(Either::Left);
+    }
+    let token = shared.token.as_ref();
+    let in_url = token.filter(|token| token.is_in_url(request.uri()));
+    let login = shared
+        .login
+        .as_ref()
+        .zip(request.headers().get(AUTHORIZATION));
+    let credential = if login.is_some_and(|(login, given)| login.accepts(given)) {
+        Credential::Password
+    } else if in_url.is_some() || token.is_some_and(|token| token.is_in_cookie(request.headers())) {
+        Credential::Token
+    } else {
+        Credential::None
+    };
+    let arrival = console::Arrival {
+        peer,
+        credential,
+        place,
+    };
+    let mut response = dispatch(shared, request, route, arrival).await;
+    if let Some(cookie) = in_url.and_then(|token| token.cookie()) {
+        response.headers_mut().insert(SET_COOKIE, cookie);
+    }
+    response
+}
+
+/// Lets the console answer for its users, and answers all other requests.
+async fn dispatch(
+    shared: &SharedContext,
+    mut request: Request<Incoming>,
+    route: Option<Route>,
+    arrival: console::Arrival<'_>,
+) -> Response<Either<Body, console::Body>> {
+    let console::Arrival {
+        credential, place, ..
+    } = arrival;
+    if let Some(console) = shared.context.telemetry.console.get()
+        && matches!(route, Some(Route::Page | Route::Records | Route::Console))
+    {
         match Arc::clone(console).respond(request, arrival).await {
             Ok(response) => return response.map(Either::Right),
             Err(returned) => request = returned,
         }
     }
-    place.used(has_page_login);
-    let response = match lack {
-        None => respond(shared, &request.into_parts().0).await,
-        Some(lack) => refuse(&shared.context, request.uri(), lack)
-            .await
-            .map(Either::Left),
+    place.used(credential != Credential::None);
+    let (config, head) = (&shared.context.config, request.into_parts().0);
+    let access = Access::of(config, credential);
+    let is_guess = access == Access::Probes && head.headers.contains_key(AUTHORIZATION);
+    // The users of the console send their own passwords for the files of its pages.
+    if is_guess && !matches!(route, Some(Route::Asset(..))) {
+        static WARNINGS: Repeats = Repeats::new(10_000);
+        if let Some(suppressed) = WARNINGS.pass(SystemClock.now()) {
+            ottla_runtime::warn!(suppressed, "HTTP: wrong user or password");
+        }
+        tokio::time::sleep(WRONG_LOGIN_DELAY).await;
+    }
+    let refusal = match route {
+        Some(route) if access >= route.needs() => {
+            return respond(shared, &head, route, access)
+                .await
+                .map(Either::Left);
+        }
+        _ if access == Access::Probes => ask_for_password(),
+        Some(route) => forbidden(shared, "Not allowed", route.needs().advice(config)),
+        None => text(
+            StatusCode::NOT_FOUND,
+            "not found; available: / /metrics /livez /readyz /healthz /version /config\n",
+        ),
     };
-    response.map(Either::Left)
+    refusal.map(|body| Either::Left(Either::Left(body)))
 }
 
 /// The address without `ottla.http.path.prefix`, if the proxy has left that on.
@@ -86,64 +209,31 @@ fn without_prefix(uri: &Uri, prefix: &str) -> Option<Uri> {
     Uri::from_parts(parts).ok()
 }
 
-/// What a request lacks to be answered.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum MissingProtection {
-    Tls,
-    Login,
-    RightPassword,
+fn ask_for_password() -> Response<Full<Bytes>> {
+    let mut response = text(
+        StatusCode::UNAUTHORIZED,
+        "a user and its password are needed\n",
+    );
+    let challenge = HeaderValue::from_static(CHALLENGE);
+    response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+    response
 }
 
-fn lack(shared: &SharedContext, headers: &HeaderMap, lacks_tls: bool) -> Option<MissingProtection> {
-    if lacks_tls {
-        return Some(MissingProtection::Tls);
-    }
-    let login = shared.login.as_ref()?;
-    match headers.get(AUTHORIZATION) {
-        None => Some(MissingProtection::Login),
-        Some(given) => (!login.accepts(given)).then_some(MissingProtection::RightPassword),
-    }
-}
-
-/// Answers a request that lacks TLS or the login.
-async fn refuse(
-    context: &HttpContext,
-    uri: &Uri,
-    lack: MissingProtection,
-) -> Response<Full<Bytes>> {
-    if lack == MissingProtection::RightPassword {
-        static WARNINGS: Repeats = Repeats::new(10_000);
-        if let Some(suppressed) = WARNINGS.pass(SystemClock.now()) {
-            ottla_runtime::warn!(suppressed, "HTTP: wrong user or password");
-        }
-        tokio::time::sleep(WRONG_LOGIN_DELAY).await;
-    }
-    match (uri.path(), lack) {
-        ("/livez", _) => text(StatusCode::OK, "ok\n"),
-        ("/readyz" | "/healthz", _) => match ready(context, uri).status() {
-            StatusCode::OK => text(StatusCode::OK, "ok\n"),
-            status => text(status, "not ready\n"),
-        },
-        (_, MissingProtection::Tls) => text(
-            StatusCode::BAD_REQUEST,
-            "this listener uses TLS: begin the address with https://\n",
-        ),
-        (_, MissingProtection::Login | MissingProtection::RightPassword) => {
-            let mut response = text(
-                StatusCode::UNAUTHORIZED,
-                "a user and its password are needed\n",
-            );
-            let challenge = HeaderValue::from_static(CHALLENGE);
-            response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
-            response
-        }
-    }
+fn forbidden(shared: &SharedContext, title: &str, reason: &str) -> Response<Full<Bytes>> {
+    let document = short_pages::refusal(&shared.context.config, title, reason);
+    page(StatusCode::FORBIDDEN, document)
 }
 
 /// The body of a response: whole, or made while it is sent.
 type Body = Either<Full<Bytes>, Pieces>;
 
-async fn respond(shared: &SharedContext, request: &Parts) -> Response<Body> {
+/// Answers a request whose `access` is enough for its `route`.
+async fn respond(
+    shared: &SharedContext,
+    request: &Parts,
+    route: Route,
+    access: Access,
+) -> Response<Body> {
     if !matches!(request.method, Method::GET | Method::HEAD) {
         let mut response = text(
             StatusCode::METHOD_NOT_ALLOWED,
@@ -154,20 +244,17 @@ async fn respond(shared: &SharedContext, request: &Parts) -> Response<Body> {
             .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
         return response.map(Either::Left);
     }
-    if request.uri.path() == "/metrics" {
-        let gzip = accepts_gzip(&request.headers);
-        return metrics(shared, !has(&request.uri, "scope=broker"), gzip).await;
-    }
-    respond_whole(shared, request).await.map(Either::Left)
-}
-
-async fn respond_whole(shared: &SharedContext, request: &Parts) -> Response<Full<Bytes>> {
-    let context = &shared.context;
-    match request.uri.path() {
-        "/livez" => text(StatusCode::OK, "ok\n"),
-        "/readyz" | "/healthz" => ready(context, &request.uri),
-        "/v1/status/ready" => {
-            let status = ready(context, &request.uri).status();
+    let (context, uri) = (&shared.context, &request.uri);
+    let response = match route {
+        Route::Live => text(StatusCode::OK, "ok\n"),
+        Route::Ready if access >= Access::Names => ready(context, uri),
+        // The reasons name partitions.
+        Route::Ready => match ready(context, uri).status() {
+            StatusCode::OK => text(StatusCode::OK, "ok\n"),
+            status => text(status, "not ready\n"),
+        },
+        Route::ReadyAsRedpanda => {
+            let status = ready(context, uri).status();
             let word = if status.is_success() {
                 "ready"
             } else {
@@ -179,61 +266,47 @@ async fn respond_whole(shared: &SharedContext, request: &Parts) -> Response<Full
                 format!(r#"{{"status":"{word}"}}"#),
             )
         }
-        "/version" => content(StatusCode::OK, "application/json", version::json()),
-        "/config" if shared.is_loopback && record_access::is_direct(&context.config, request) => {
-            text(StatusCode::OK, docs::effective(&context.config))
-        }
-        "/config" => text(
+        Route::Asset(content_type, body) => content(StatusCode::OK, content_type, body),
+        Route::Version => content(StatusCode::OK, "application/json", version::json()),
+        Route::Metrics => return metrics(shared, request, access).await,
+        Route::Config => text(
             StatusCode::OK,
             docs::effective_without_security(&context.config),
         ),
-        path if console::is_its_path(path) => match context.config.console() {
+        Route::Console => match context.config.console() {
             Ok(Some(_)) => page(
                 StatusCode::SERVICE_UNAVAILABLE,
                 short_pages::starting(context),
             ),
-            _ => page(
-                StatusCode::FORBIDDEN,
-                short_pages::refusal(
-                    &context.config,
-                    "The console is off",
-                    console::HOW_TO_TURN_ON,
-                ),
-            ),
+            _ => forbidden(shared, "The console is off", console::HOW_TO_TURN_ON),
         },
-        path if is_status_page(path) => {
-            let uri = &request.uri;
-            let refusal = record_access::refusal(&context.config, shared.is_loopback, request);
-            if let Some(reason) = refusal
-                && shows_records(path)
-            {
-                let document =
-                    short_pages::refusal(&context.config, "Records are not shown here", reason);
-                return page(StatusCode::FORBIDDEN, document);
+        Route::Page | Route::Records => match (
+            route,
+            access::refusal_of_records(&context.config, &request.headers),
+        ) {
+            (Route::Records, Some(reason)) => forbidden(shared, "Not allowed", reason),
+            (_, refusal) => {
+                status_page(shared, uri, access == Access::Records && refusal.is_none()).await
             }
-            status_page(
-                shared,
-                path,
-                uri.query().unwrap_or_default(),
-                refusal.is_none(),
-            )
-            .await
-        }
-        _ => text(
-            StatusCode::NOT_FOUND,
-            "not found; available: / /metrics /livez /readyz /healthz /version /config\n",
-        ),
-    }
+        },
+    };
+    response.map(Either::Left)
 }
 
 /// Renders the metrics on a blocking thread, because thousands of partitions take many milliseconds.
-async fn metrics(shared: &SharedContext, partitions: bool, gzip: bool) -> Response<Body> {
+async fn metrics(shared: &SharedContext, request: &Parts, access: Access) -> Response<Body> {
+    let partitions = !has(&request.uri, "scope=broker");
+    let gzip = accepts_gzip(&request.headers);
     let telemetry = Arc::clone(&shared.context.telemetry);
     let permit = Arc::clone(&shared.scrapes).acquire_owned().await;
     let rendering = tokio::task::spawn_blocking(move || {
         // Held until the page is complete, even if the client has disconnected.
         let _permit = permit;
-        let page = telemetry.scrape(partitions);
+        let page = if access >= Access::Names {
+            telemetry.scrape(partitions)
+        } else {
+            telemetry.scrape_without_names()
+        };
         match gzip {
             true => (page.finish_gzip()).map(|packed| Either::Left(Full::from(packed))),
             false => Ok(Either::Right(page.into_pieces())),
@@ -310,33 +383,25 @@ fn ready(context: &HttpContext, uri: &Uri) -> Response<Full<Bytes>> {
     }
 }
 
-fn is_status_page(path: &str) -> bool {
-    let section = path.split('/').nth(1);
-    path == "/"
-        || matches!(
-            section,
-            Some("topics" | "groups" | "clients" | "events" | "schemas")
-        )
-}
-
 /// Renders a page on a blocking thread. While the broker starts or stops, there is only a short one.
 async fn status_page(
     shared: &SharedContext,
-    path: &str,
-    query: &str,
+    uri: &Uri,
     may_see_records: bool,
 ) -> Response<Full<Bytes>> {
     let Some(pages) = shared.context.telemetry.status_pages.get().cloned() else {
         return page(StatusCode::OK, short_pages::starting(&shared.context));
     };
     let permit = Arc::clone(&shared.renderings).acquire_owned().await;
-    let (path, query) = (path.to_owned(), query.to_owned());
+    let uri = uri.clone();
     let rendering = tokio::task::spawn_blocking(move || {
         // Held until the page is complete, even if the client has disconnected.
         let _permit = permit;
-        match may_see_records {
-            true => pages.render_in_full(&path, &query),
-            false => pages.render(&path, &query),
+        let (path, query) = (uri.path(), uri.query().unwrap_or_default());
+        if may_see_records {
+            pages.render_in_full(path, query)
+        } else {
+            pages.render(path, query)
         }
     });
     match rendering.await {
@@ -351,17 +416,6 @@ async fn status_page(
             )
         }
     }
-}
-
-/// The files that all pages use.
-fn asset(path: &str) -> Option<Response<Full<Bytes>>> {
-    let (content_type, body) = match path {
-        "/status.css" => ("text/css; charset=utf-8", include_str!("status.css")),
-        "/status.js" => ("text/javascript; charset=utf-8", include_str!("status.js")),
-        "/status.svg" => ("image/svg+xml", include_str!("status.svg")),
-        _ => return None,
-    };
-    Some(content(StatusCode::OK, content_type, body))
 }
 
 fn text(status: StatusCode, body: impl Into<Bytes>) -> Response<Full<Bytes>> {

@@ -165,7 +165,7 @@ async fn information_pages_hide_secrets() {
     let (status, body) = server.get("/config").await;
     assert_eq!(status, "200");
     assert!(
-        body.contains("num.partitions=7") && body.contains("ssl.keystore.password=[hidden]"),
+        body.contains("num.partitions=7") && !body.contains("ssl.keystore.password"),
         "{body}"
     );
     assert!(!body.contains("s3cret"));

@@ -83,9 +83,9 @@ public final class OttlaBroker implements AutoCloseable {
         return field("bootstrap_servers", "a listener");
     }
 
-    /** The URL of the status page. */
+    /** The URL of the status page, with its token. */
     public String statusPage() {
-        return field("http", "ottla.http.listener");
+        return field("status_page", "ottla.http.listener");
     }
 
     /** The URL of the schema registry. In a cluster, those of all nodes, separated by commas. */
