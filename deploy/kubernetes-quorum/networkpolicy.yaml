@@ -1,5 +1,5 @@
 # Whoever reaches the controller listener can change all metadata, so only the nodes may.
-# Everybody may reach 9092 and 9404, also where another policy denies all traffic. Add the ports of further listeners.
+# This namespace may reach 9092 and 9404, and the namespace `monitoring` 9404. Add further sources and listeners here.
 # It takes effect only with a network plugin that enforces NetworkPolicies.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -17,6 +17,14 @@ spec:
               app.kubernetes.io/name: ottla
       ports:
         - port: 9093
-    - ports:
+    - from:
+        - podSelector: {}
+      ports:
         - port: 9092
+    - from:
+        - podSelector: {}
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: monitoring
+      ports:
         - port: 9404

@@ -113,7 +113,8 @@ def three_nodes_grow_to_five_and_shrink(release: Release) -> None:
     def with_brokers(count: int) -> Tree:
         return {"nodes": 3, "extraBrokers": count - 3, "tls": {"existingSecret": "certificate"}, "auth": AUTH, "acls": [ALICE],
                 "topics": [{"name": "orders", "partitions": 10}], "external": {"addresses": OUTSIDE[:count], "type": "NodePort"},
-                "networkPolicy": {"clientsFrom": [{"podSelector": {"matchLabels": {"client": "true"}}}]}}
+                "networkPolicy": {"clientsFrom": [{"podSelector": {"matchLabels": {"client": "true"}}}],
+                                  "externalFrom": [{"ipBlock": {"cidr": "0.0.0.0/0"}}]}}
     release.give_credentials(list(PASSWORDS))
     release.apply(with_brokers(3), "--wait-for-jobs")
     alice = replace(release.outside(), protocol="SASL_SSL", user="alice")

@@ -84,6 +84,7 @@ def the_last_release_keeps_its_names(context: Context) -> None:
     reusing = helm.chart_that_finds({})
     (reusing / "values.yaml").write_text(json.dumps(defaults))
     everything = {key: value for key, value in EVERYTHING.items() if key in defaults}
+    everything["auth"] = {key: value for key, value in EVERYTHING["auth"].items() if key in defaults["auth"]}
     for values in ({}, {"nodes": 5, "config": {"broker.rack": "a", "ottla.create.topics": "a:1:1"}}, everything):
         for chart in (CHART, reusing):
             old, new = ([resource for resource in helm.render(values, "kafka", each) if resource["metadata"]["name"] != "kafka-shrink"]
@@ -92,8 +93,12 @@ def the_last_release_keeps_its_names(context: Context) -> None:
             for resources in (old, new):
                 container(resources)["env"].sort(key=lambda variable: variable["name"])
                 del container(resources)["image"], one(resources, "StatefulSet")["spec"]["template"]["metadata"]["annotations"]
+                one(resources, "StatefulSet")["metadata"]["annotations"].pop("ottla/min-insync-replicas", None)
                 for resource in resources:
                     del resource["metadata"]["labels"]["helm.sh/chart"]
+                    if resource["kind"] == "NetworkPolicy" and "networkPolicy" not in values:
+                        # The last release admitted all namespaces by default.
+                        del resource["spec"]["ingress"]
             assert old == new, values
 
 

@@ -146,6 +146,8 @@ def wrong_values_are_refused(context: Context) -> None:
         ({"external": {"type": "NodePort", "sourceRanges": ["192.0.2.0/24"]}}, "would let everybody in"),
         ({"networkPolicy": {**SOURCES, "enabled": False}}, "networkPolicy.enabled is false"),
         ({"networkPolicy": SOURCES}, "needs external.addresses"),
+        ({**secured, "external": {"addresses": ADDRESSES}}, "needs networkPolicy.externalFrom"),
+        ({"nodes": 3, "auth": {**SCRAM, "admins": ["admin"]}, "schemaRegistry": {"enabled": True}}, "SCRAM passwords unencrypted"),
         ({"networkPolicy": {"clientsFrom": [{"podSelector": {"client": "true"}}]}}, "podSelector"),
         ({"tier": {"existingSecret": "keys"}}, "tier.url is empty"),
         ({"tier": {**TIER, "endpoint": "https://key:secret@store.example"}}, "endpoint"),
@@ -348,15 +350,17 @@ def the_policy_admits_only_the_named_sources(context: Context) -> None:
     """It names each port, keeps those of the nodes to the nodes, and can be turned off."""
     helm = Helm(context)
     [clients], [metrics], [external] = SOURCES["clientsFrom"], SOURCES["metricsFrom"], SOURCES["externalFrom"]
+    own: Tree = {"podSelector": {}}
+    scrapers: list[object] = [own, {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "monitoring"}}}]
     policies: list[tuple[Tree, dict[int, list[object]]]] = [
-        ({"nodes": 3}, {9092: ["all"], 9093: ["nodes"], 9404: ["all"]}),
-        ({**EVERYTHING, "networkPolicy": {}},
-         {8081: ["all"], 9092: ["all"], 9093: ["nodes"], 9094: ["nodes", "jobs"], 9095: ["all"], 9404: ["all"]}),
+        ({"nodes": 3}, {9092: [own], 9093: ["nodes"], 9404: scrapers}),
+        ({**EVERYTHING, "networkPolicy": {"externalFrom": [external]}},
+         {8081: [own], 9092: [own], 9093: ["nodes"], 9094: ["nodes", "jobs"], 9095: [external], 9404: scrapers}),
         (EVERYTHING, {8081: [clients], 9092: ["nodes", clients], 9093: ["nodes"], 9094: ["nodes", "jobs"], 9095: [external], 9404: [metrics]}),
         ({"nodes": 3, "extraBrokers": 1, "networkPolicy": {"clientsFrom": [clients]}},
-         {9092: ["nodes", "jobs", clients], 9093: ["nodes"], 9404: ["all"]}),
-        ({"nodes": 3, "config": {"ottla.schema.registry.listener": ":8085"}}, {8085: ["all"], 9092: ["all"], 9093: ["nodes"], 9404: ["all"]}),
-        ({"networkPolicy": {"metricsFrom": [metrics]}}, {9092: ["all"], 9404: [metrics]}),
+         {9092: ["nodes", "jobs", clients], 9093: ["nodes"], 9404: scrapers}),
+        ({"nodes": 3, "config": {"ottla.schema.registry.listener": ":8085"}}, {8085: [own], 9092: [own], 9093: ["nodes"], 9404: scrapers}),
+        ({"networkPolicy": {"metricsFrom": [metrics]}}, {9092: [own], 9404: [metrics]}),
     ]
     for values, expected in policies:
         resources = helm.render(values)

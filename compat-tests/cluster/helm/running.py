@@ -82,6 +82,7 @@ def secured(nodes: int, tier: Tree) -> Tree:
     return {"nodes": nodes, "tls": {"existingSecret": "certificate"}, "tier": tier, "external": {"addresses": OUTSIDE[:nodes], "type": "NodePort"},
             "auth": {"users": list(PASSWORDS), "existingSecret": "passwords", "admins": ["admin"]},
             "metrics": {"existingSecret": "scraper", "serviceMonitor": {"enabled": True}},
+            "networkPolicy": {"externalFrom": [{"ipBlock": {"cidr": "0.0.0.0/0"}}]},
             "config": {"remote.log.manager.task.interval.ms": 500, "log.retention.check.interval.ms": 500,
                        "rlmm.config.remote.log.metadata.topic.num.partitions": 1}}
 

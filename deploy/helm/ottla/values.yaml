@@ -94,7 +94,8 @@ networkPolicy:
   # The policy closes the ports of the nodes to all other pods.
   enabled: true
   # Who may reach ports 9092 and 8081, 9404, and 9095, each as the `from` of a NetworkPolicy's rule.
-  # An empty list lets everybody in, also in a namespace that denies all traffic by default.
+  # An empty list admits the release's namespace, and for 9404 also the namespace `monitoring`. external.addresses
+  # needs externalFrom.
   clientsFrom: []
   metricsFrom: []
   externalFrom: []
@@ -111,7 +112,8 @@ tier:
   caSecret: ""
 
 metrics:
-  # A Secret with username and password, which the metrics and the status page then ask for.
+  # A Secret with username and password, which the metrics and the status page then ask for. Without it, nodes with
+  # users or client certificates serve only the metrics that name no topic, group or client.
   existingSecret: ""
   serviceMonitor:
     enabled: false

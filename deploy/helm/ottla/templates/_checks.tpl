@@ -101,6 +101,12 @@
 {{- end -}}
 {{- end -}}
 
+{{- $takesLogins := or (include "ottla.registryPort" .) (eq (toString (get $config "ottla.http.console.enable")) "true") -}}
+{{- $isAllowed := or .Values.tls.existingSecret (eq (toString (get $config "ottla.http.cleartext.logins.enable")) "true") -}}
+{{- if and $takesLogins $auth.users (ne $auth.mechanism "PLAIN") (not $isAllowed) -}}
+{{- fail "The schema registry or the console would take SCRAM passwords unencrypted. Set tls.existingSecret, or ottla.http.cleartext.logins.enable=true in config." -}}
+{{- end -}}
+
 {{- $policy := .Values.networkPolicy -}}
 {{- if and (not $policy.enabled) (or $policy.clientsFrom $policy.metricsFrom $policy.externalFrom) -}}
 {{- fail "networkPolicy.enabled is false, so the other values of networkPolicy would have no effect." -}}

@@ -155,7 +155,7 @@ broker.rack=${env:OTTLA_ZONE_LABEL_OF_THE_POD}
 {{- $config = dict "default.replication.factor" 3 "min.insync.replicas" 2 }}
 {{- end }}
 {{- if .Values.metrics.existingSecret }}
-{{- /* Otherwise the password of Prometheus would open all records, regardless of ACLs. */}}
+{{- /* Without users, the password would open the records to a Prometheus that the NetworkPolicy keeps from port 9092. */}}
 {{- $_ := set $config "ottla.http.records.enable" false }}
 {{- end }}
 {{- if (.Values.zones).enabled }}

@@ -1,12 +1,19 @@
 {{- $policy := .Values.networkPolicy -}}
 {{- $isQuorum := include "ottla.isQuorum" . -}}
 {{- if and $policy.enabled (or $isQuorum $policy.clientsFrom $policy.metricsFrom $policy.externalFrom) -}}
-{{- $sources := dict "9092" $policy.clientsFrom "9404" $policy.metricsFrom -}}
-{{- if .Values.external.addresses }}{{ $_ := set $sources "9095" $policy.externalFrom }}{{ end -}}
-{{- with include "ottla.registryPort" . }}{{ $_ := set $sources . $policy.clientsFrom }}{{ end -}}
-{{- $open := list -}}
-# Only the nodes may reach the ports that they use with each other. A rule without `from` lets everybody in, also where
-# another policy denies all traffic. All this takes effect only with a network plugin that enforces NetworkPolicies.
+{{- $namespace := list (dict "podSelector" dict) -}}
+{{- $monitoring := dict "namespaceSelector" (dict "matchLabels" (dict "kubernetes.io/metadata.name" "monitoring")) -}}
+{{- $clients := $policy.clientsFrom | default $namespace -}}
+{{- $sources := dict "9092" $clients "9404" ($policy.metricsFrom | default (append $namespace $monitoring)) -}}
+{{- if .Values.external.addresses -}}
+{{- if not $policy.externalFrom -}}
+{{- fail "external.addresses needs networkPolicy.externalFrom, or the NetworkPolicy would keep outside clients out. To admit all, set it to [{ipBlock: {cidr: 0.0.0.0/0}}]." -}}
+{{- end -}}
+{{- $_ := set $sources "9095" $policy.externalFrom -}}
+{{- end -}}
+{{- with include "ottla.registryPort" . }}{{ $_ := set $sources . $clients }}{{ end -}}
+# Only the nodes may reach the ports that they use with each other. This takes effect only with a network plugin that
+# enforces NetworkPolicies.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -46,19 +53,9 @@ spec:
         - port: {{ if include "ottla.hasReplicationPort" . }}9094{{ else }}9092{{ end }}
     {{- end }}
     {{- range $port, $from := $sources }}
-    {{- if $from }}
     - from:
         {{- toYaml $from | nindent 8 }}
       ports:
         - port: {{ $port }}
-    {{- else }}
-    {{- $open = append $open $port }}
-    {{- end }}
-    {{- end }}
-    {{- with $open }}
-    - ports:
-        {{- range . }}
-        - port: {{ . }}
-        {{- end }}
     {{- end }}
 {{- end }}
