@@ -4,6 +4,7 @@ mod calls;
 mod copies;
 mod driver;
 mod duplicates;
+mod former_quorum;
 mod leader_watch;
 
 use std::io;
@@ -102,6 +103,7 @@ pub fn start_with(
         abdicated_term: AtomicU64::new(0),
         wants_snapshot: AtomicBool::new(false),
         was_called: AtomicBool::new(false),
+        former_cluster: watch::Sender::new(None),
         is_stopping: watch::Sender::new(false),
     });
     let machine = Arc::new(Mutex::new(machine));
@@ -151,6 +153,8 @@ struct Voter {
     wants_snapshot: AtomicBool,
     /// Whether any request has reached this process.
     was_called: AtomicBool,
+    /// The cluster whose quorum expects a member here, although this node is a quorum by itself.
+    former_cluster: watch::Sender<Option<String>>,
     is_stopping: watch::Sender<bool>,
 }
 

@@ -80,6 +80,28 @@ fn a_second_node_with_the_id_of_a_running_voter_does_not_displace_it() {
 }
 
 #[test]
+fn a_wiped_voter_that_lists_only_itself_founds_no_second_cluster() {
+    let mut cluster = Cluster::formed(1, 1);
+    for node in [2, 3] {
+        cluster.add_machine(node, [1]);
+        cluster.start(node);
+        wait_until_outside(&mut cluster, node);
+        assert_eq!(add(&mut cluster, node), Ok(()));
+    }
+    cluster.wipe(1);
+    cluster.wait("a new leader", |it| it.leader().is_some());
+    cluster.start(1);
+    let reason = cluster.wait_for_problem(1, |it| matches!(it, Problem::Failed(_)));
+    assert!(reason.contains("expect node 1 at this address"), "{reason}");
+    assert_eq!(cluster.status(1).group, None);
+
+    cluster.kill(1);
+    cluster.set_list(1, [1, 2, 3].map(peer).into());
+    cluster.start(1);
+    cluster.settle(1..=3);
+}
+
+#[test]
 fn voters_are_added_and_removed_under_load() {
     let mut cluster = Cluster::formed(1, 3);
     cluster.load_percent = 30;

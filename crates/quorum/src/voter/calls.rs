@@ -252,13 +252,16 @@ impl Voter {
                 }
                 Ok(Response::Hello(own))
             }
-            Request::Raft(group, receiver, message) => match self.engine() {
-                Some(engine) => engine.inbox.receive(&group, receiver, message).await,
-                None => Err(match &self.state.borrow().problem {
-                    Some(problem) => format!("it is not ready: {problem}"),
-                    None => "it is starting or stopping".to_owned(),
-                }),
-            },
+            Request::Raft(group, receiver, message) => {
+                self.note_caller(&group, receiver);
+                match self.engine() {
+                    Some(engine) => engine.inbox.receive(&group, receiver, message).await,
+                    None => Err(match &self.state.borrow().problem {
+                        Some(problem) => format!("it is not ready: {problem}"),
+                        None => "it is starting or stopping".to_owned(),
+                    }),
+                }
+            }
         }
     }
 }

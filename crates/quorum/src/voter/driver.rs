@@ -46,6 +46,7 @@ pub(super) async fn run(
                 let end = tokio::select! {
                     biased;
                     () = voter.stopping() => None,
+                    error = voter.called_by_former_quorum() => Some(Err(error)),
                     end = voter.serve(&disk, &mut greeted) => Some(end.map_err(|error| disk.error_or(&error))),
                 };
                 let engine = lock(&voter.engine).take();
@@ -157,7 +158,10 @@ impl Voter {
             let answers = self.greet(&own, own.listed.clone()).await;
             let id = self.id;
             let group = match next_step(&own, &answers) {
-                Step::Found(seats) => disk.run(move |disk| found(disk, id, seats)).await?,
+                Step::Found(seats) => {
+                    self.listen_for_former_quorum(&own).await;
+                    disk.run(move |disk| found(disk, id, seats)).await?
+                }
                 Step::TakeOver(seats, epoch) => {
                     disk.run(move |disk| disk.machine()?.take_over(epoch))
                         .await?;
