@@ -259,3 +259,31 @@ fn a_separate_directory_for_the_metadata_belongs_to_the_node() {
     restart_with_exchanged(&mut node, &data);
     has(&node, "t", 0, "a\n");
 }
+
+#[test]
+fn a_node_without_its_only_disk_begins_no_cluster_unless_it_is_formatted() {
+    for (is_voter, exit) in [(false, 78), (true, 74)] {
+        let mut node = Node::new(OTTLA, 1);
+        if is_voter {
+            node.set(&format!("controller.quorum.voters=1@{}", node.controller));
+            node.set("ottla.controller.listener.enable=true");
+        }
+        let mut node = node.started();
+        eventually(|| node.ask("topic create t", ""));
+        write(&node, "t", 0, "a\n");
+        let dir = node.data_dir();
+        restart_with_exchanged(&mut node, &dir);
+        assert_eq!(node.ended(), Some(exit));
+        node.says("held the data of cluster");
+
+        exchange(&dir);
+        node.start();
+        has(&node, "t", 0, "a\n");
+        node.stop();
+        exchange(&dir);
+        node.offline("format").unwrap();
+        node.start();
+        node.ready();
+        assert!(node.ask("topic describe t", "").is_err());
+    }
+}

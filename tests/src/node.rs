@@ -266,6 +266,7 @@ impl Node {
             .args(words)
             .env_clear()
             .envs(std::env::var_os(PORTABLE_VARIABLE).map(|value| (PORTABLE_VARIABLE, value)))
+            .env("XDG_STATE_HOME", self.home.path().join("state"))
             .current_dir(self.home.path());
         command.stdin(Stdio::null()).stdout(Stdio::null());
         command

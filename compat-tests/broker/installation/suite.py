@@ -113,7 +113,9 @@ def debian_package_is_complete(context: Context) -> None:
     assert (root / "usr/bin/ottla").read_bytes() == path.read_bytes(), f"{package} is older than {path}"
     assert run("dpkg-deb", "--info", package, "conffiles").split() == ["/etc/ottla/server.properties"]
     assert (root / "etc/ottla/server.properties").stat().st_mode & 0o007 == 0, "everybody can read the settings"
-    assert "dpkg-statoverride --update --add root ottla 0640" in run("dpkg-deb", "--info", package, "postinst")
+    after_install = run("dpkg-deb", "--info", package, "postinst")
+    assert "dpkg-statoverride --update --add root ottla 0640" in after_install
+    assert "try-restart" in after_install and "_dh_action=start" not in after_install, "only an upgrade starts the service"
     if TARGET in path.parts:
         assert "libc6" not in run("dpkg-deb", "--field", package, "Depends")
 

@@ -44,6 +44,7 @@ mod formation;
 mod group_samples;
 mod hand_over;
 mod ignored_configs;
+mod last_cluster;
 mod limit_samples;
 mod listeners;
 mod metadata_source;

@@ -93,6 +93,7 @@ mod ssl;
 pub mod startup_topics;
 #[doc(hidden)]
 pub mod state_budget;
+mod state_dir;
 mod supplements;
 mod system_properties;
 #[cfg(test)]

@@ -253,6 +253,9 @@ fn a_wiped_node_with_a_quorum_of_its_own_is_named_until_it_rejoins() {
         std::fs::remove_dir_all(node.data_dir()).unwrap();
         node.set(voters);
         node.set(&format!("ottla.cluster.id={id}"));
+        if voters == alone {
+            node.offline("format").unwrap();
+        }
         node.start();
     };
     let text = "3 runs, but as part of a separate cluster";

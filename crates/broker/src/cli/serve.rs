@@ -459,6 +459,7 @@ pub(super) fn exit_code_of_dir(error: &DataDirError) -> Exit {
         | DataDirError::NodeId { .. }
         | DataDirError::Duplicate { .. }
         | DataDirError::NoMetadata { .. }
+        | DataDirError::Emptied { .. }
         | DataDirError::NoClusterId
         | DataDirError::OtherCluster { .. } => Exit::Config,
     }

@@ -114,6 +114,16 @@ pub enum DataDirError {
         /// The cluster id.
         cluster_id: String,
     },
+    /// The directories are new, but have held a cluster before.
+    #[error(
+        "{dir} is empty, but held the data of cluster {cluster_id} when this node last ran: mount its disk, or restore a backup. To start over with an empty cluster, run `ottla format` with this node's configuration"
+    )]
+    Emptied {
+        /// The directory for the metadata.
+        dir: PathBuf,
+        /// The cluster that it has held.
+        cluster_id: String,
+    },
     /// A new broker of a cluster does not know the id of the cluster.
     #[error(
         "the data directories are new, and their cluster id is not known: set ottla.cluster.id to that of the cluster, which `kafka-cluster cluster-id` shows; a broker that starts asks the controllers"

@@ -13,7 +13,7 @@ use ottla_storage::fs::Fs;
 use super::data_dirs::{DataDirError, DataDirs, NewCluster};
 use super::hand_over::stale_raft_files::RaftFiles;
 use super::hand_over::{HandOverError, in_trash, remove_raft_files, take_over};
-use super::{StartError, embedded_controller};
+use super::{StartError, embedded_controller, last_cluster};
 use crate::clock::Clock;
 use crate::cluster::JoinError;
 use crate::computation::spawn;
@@ -72,6 +72,7 @@ impl DataDirectories for Formation {
                  single node, and for that of a voter run `ottla quorum recover`",
             ));
         }
+        last_cluster::check(config, dirs).map_err(io::Error::other)?;
         let formatted = dirs.format(fs, config, Some(&NewCluster::default()), None, clock.now());
         formatted.map_err(io::Error::other)?;
         let mut identity = dirs.identity().clone();
@@ -89,6 +90,7 @@ impl DataDirectories for Formation {
         let snapshot = log.snapshot(image.to_records(), clock.now());
         let snapshot = snapshot.map_err(io_error)?;
         log.close().map_err(io_error)?;
+        last_cluster::remember(config, dirs.cluster_id());
         self.cluster_id = Some(dirs.cluster_id().to_owned());
         Ok((dirs.cluster_id().to_owned(), snapshot))
     }
@@ -107,6 +109,7 @@ impl DataDirectories for Formation {
         if self.kafka_log.is_some() {
             take_over::keep_files(&*self.fs, config, self.clock.now())?;
         }
+        last_cluster::remember(config, &id);
         self.cluster_id = Some(id);
         Ok(())
     }
@@ -158,6 +161,7 @@ pub(super) fn lock_dirs(
             return Err(DataDirError::NoMetaProperties(dir).into());
         }
         dirs.format(fs, config, None, Some(group.cluster_id), clock.now())?;
+        last_cluster::remember(config, dirs.cluster_id());
         return Ok((dirs, None));
     }
     let kafka_log = take_over::kafka_log(fs, config, &dirs, clock.now());

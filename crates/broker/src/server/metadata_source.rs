@@ -52,17 +52,22 @@ impl Opening<'_> {
         let new_cluster = NewCluster::default();
         let open = |id| {
             let dirs = DataDirs::lock_for_start(self.fs, self.config)?;
+            if self.config.is_single_node() {
+                super::last_cluster::check(self.config, &dirs)?;
+            }
             dirs.formatted(self.fs, self.config, &new_cluster, id, self.clock.now())
         };
-        match open(None) {
+        let dirs = match open(None) {
             Err(DataDirError::NoClusterId) => {
                 let health = &self.telemetry.health;
                 let id = find_cluster_id(self.config, health, self.shutdown).await?;
                 tracing::info!(cluster_id = %id, "formatting the data directories for the cluster of the controllers");
-                Ok(open(Some(id))?)
+                open(Some(id))?
             }
-            opened => Ok(opened?),
-        }
+            opened => opened?,
+        };
+        super::last_cluster::remember(self.config, dirs.cluster_id());
+        Ok(dirs)
     }
 
     /// Open the metadata log as its controller, or join the cluster with `registration`.

@@ -78,10 +78,16 @@ pub fn for_ephemeral(
     let variables = environment()
         .into_iter()
         .filter(|(name, _)| !is_default(name));
+    // Nothing about this broker is remembered outside its directory.
+    let state = ("XDG_STATE_HOME".to_owned(), dir.display().to_string());
     let dirs = ["log.dirs", "metadata.log.dir"].map(|key| format!("{key}={}", dir.display()));
     from_file(
         args.config.clone(),
-        variables.chain(defaults).collect(),
+        [state]
+            .into_iter()
+            .chain(variables)
+            .chain(defaults)
+            .collect(),
         args.overrides.iter().cloned().chain(dirs).collect(),
         args.strict,
     )

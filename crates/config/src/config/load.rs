@@ -109,6 +109,7 @@ pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
     supplements.remote_storage = RemoteStorage::find(&texts, &mut settings, &mut report.findings);
     supplements.mirror_sources = super::mirror_source::find(&texts, &mut report.findings);
     supplements.sibling_signs = SiblingSigns::find(input, texts.texts, &report);
+    supplements.state_dir = super::state_dir::of_user(input);
     let config = BrokerConfig::from_settings(settings, supplements);
     review(&config, listeners.as_ref(), texts.texts, &mut report);
     if report.fatal(input.strict).next().is_none() {

@@ -2,6 +2,7 @@
 //! the remote tier, and the sources of mirrors.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use super::bitnami::{Bitnami, ScramUser};
 use super::input::{Input, Settings};
@@ -25,6 +26,7 @@ pub(super) struct Supplements {
     pub(super) remote_storage: Option<RemoteStorage>,
     pub(super) mirror_sources: BTreeMap<String, SourceSettings>,
     pub(super) sibling_signs: SiblingSigns,
+    pub(super) state_dir: Option<PathBuf>,
     pub(super) doubtful_keys: Vec<Finding>,
 }
 
