@@ -71,8 +71,10 @@ impl BrokerConfig {
             let sign = format!("{key} asks for {count} brokers");
             return self.refusal(&sign, "lower that setting to 1", count, found);
         }
-        let first = self.first_host().filter(|it| found.contains(it))?;
-        let sign = format!("{first} seems to be another broker of this cluster");
+        let sign = match self.first_host().filter(|it| found.contains(it)) {
+            Some(first) => format!("{first} seems to be another broker of this cluster"),
+            None => format!("the id {} suggests further brokers", self.later_id()?),
+        };
         self.refusal(&sign, &format!("remove {ZOOKEEPER}"), 2, found)
     }
 
@@ -141,6 +143,11 @@ impl BrokerConfig {
         is_set.then_some(self.node.node_id.into())
     }
 
+    /// The id, unless the first broker of a cluster usually has it.
+    fn later_id(&self) -> Option<i32> {
+        Some(self.node.node_id).filter(|id| *id > 1 && *id != FIRST_GENERATED_ID)
+    }
+
     /// The warning for the status page and `ottla cluster status`, if other nodes probably run beside this one.
     #[doc(hidden)]
     pub fn warning_of_siblings(&self) -> Option<String> {
@@ -151,12 +158,11 @@ impl BrokerConfig {
             );
         }
         self.zookeeper_origin()?;
-        let id = self.node.node_id;
         let is_above_one = |key: &str| self.number(key) > Some(1);
         let has_hint = self.need_for_siblings().is_some()
             || is_above_one(MIN_IN_SYNC)
             || is_above_one(key_name!("transaction.state.log.replication.factor"));
-        (id > 1 && id != FIRST_GENERATED_ID || has_hint).then(|| {
+        (self.later_id().is_some() || has_hint).then(|| {
             format!(
                 "it runs alone, because Ottla does not use ZooKeeper; other brokers with the same {ZOOKEEPER} are separate \
                  clusters unless all have {VOTERS}"
@@ -346,17 +352,18 @@ mod tests {
         for (lines, left_out) in [
             ("KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181".to_owned(), "three"),
             (
-                format!("{SECOND}\nKAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1"),
+                format!("{SECOND}\nKAFKA_BROKER_ID=1\nKAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1"),
                 "three",
             ),
             (
-                format!("{SECOND}\nKAFKA_OTTLA_REPLICATION_FACTOR_CLAMP=true"),
+                format!("{SECOND}\nKAFKA_BROKER_ID=1\nKAFKA_OTTLA_REPLICATION_FACTOR_CLAMP=true"),
                 "",
             ),
         ] {
             let config = config(&format!("{lines}\n{topics}"));
             assert_eq!(config.refusal_to_begin_alone(&[]), None, "{lines}");
-            assert!(config.warning_of_siblings().is_some(), "{lines}");
+            let is_warned = config.warning_of_siblings().is_some();
+            assert_eq!(is_warned, !left_out.is_empty(), "{lines}");
             let topics = config.startup_topics().into_iter();
             let names = topics.filter(|it| config.leaves_out(it)).map(|it| it.name);
             assert_eq!(String::from_iter(names), left_out, "{lines}");
@@ -392,9 +399,23 @@ mod tests {
     }
 
     #[test]
+    fn a_broker_with_a_later_id_begins_no_cluster() {
+        for more in [
+            "",
+            "KAFKA_BROKER_ID=1002",
+            "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1",
+        ] {
+            let config = config(&format!("{SECOND}\n{more}"));
+            let refusal = config.refusal_to_begin_alone(&[]).unwrap();
+            assert!(refusal.contains("suggests further brokers"), "{refusal}");
+            assert!(config.warning_of_siblings().is_some(), "{more}");
+        }
+    }
+
+    #[test]
     fn a_single_broker_starts_and_says_that_it_is_alone() {
         for (more, is_shown) in [
-            ("", true),
+            ("KAFKA_BROKER_ID=0", false),
             ("KAFKA_BROKER_ID=1", false),
             ("KAFKA_BROKER_ID=1001", false),
             (
@@ -403,9 +424,10 @@ mod tests {
                 true,
             ),
             (
-                "KAFKA_DEFAULT_REPLICATION_FACTOR=3
+                "KAFKA_BROKER_ID=1
+                 KAFKA_DEFAULT_REPLICATION_FACTOR=3
                  KAFKA_OTTLA_REPLICATION_FACTOR_CLAMP=true",
-                true,
+                false,
             ),
         ] {
             let loaded = loaded(&format!("{SECOND}\n{more}"), &[]).unwrap();
@@ -427,9 +449,12 @@ mod tests {
             ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka-1:9092", false),
         ] {
             let config = config(&format!("{SECOND}\n{more}"));
-            let refusal = config.refusal_to_begin_alone(&config.similar_hosts());
-            assert_eq!(refusal.is_some(), is_sought, "{more}");
-            assert_eq!(config.refusal_to_begin_alone(&["kafka-3".to_owned()]), None);
+            let names_a_host = |found: &[String]| {
+                let refusal = config.refusal_to_begin_alone(found);
+                refusal.is_some_and(|it| it.contains("seems to be another broker"))
+            };
+            assert_eq!(names_a_host(&config.similar_hosts()), is_sought, "{more}");
+            assert!(!names_a_host(&["kafka-3".to_owned()]), "{more}");
         }
     }
 
