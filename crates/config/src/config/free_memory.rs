@@ -22,7 +22,7 @@ pub fn is_scarce(read: &dyn Fn(&Path) -> Option<String>) -> bool {
 }
 
 /// Free and total bytes.
-fn of_machine(read: &dyn Fn(&Path) -> Option<String>) -> Option<(u64, u64)> {
+pub(super) fn of_machine(read: &dyn Fn(&Path) -> Option<String>) -> Option<(u64, u64)> {
     let text = read(Path::new("/proc/meminfo"))?;
     let bytes = |name: &str| {
         let value = text.lines().find_map(|line| line.strip_prefix(name))?;

@@ -7,12 +7,15 @@ use ottla_quorum::limits::MAX_MESSAGE_LEN;
 
 use super::input::{Input, Settings};
 use super::state_budget::{self, BudgetShare, StateKind};
-use super::{BrokerConfig, Origin, Setting, Value, control_group, key};
+use super::{BrokerConfig, Origin, Setting, Value, control_group, free_memory, key};
 use crate::key_name;
 
 const MEMORY: &str = "ottla.memory.bytes";
 const REQUEST: &str = "socket.request.max.bytes";
 const RECEIVE: &str = "ottla.receive.memory.bytes";
+const SOCKETS: &str = "ottla.socket.memory.bytes";
+/// The other half is left to the page cache.
+const OF_MACHINE: Origin = Origin::Derived("half of the RAM");
 const MIB: i64 = 1 << 20;
 /// With less memory, the keys get the shares of this much.
 const LEAST: i64 = 64 * MIB;
@@ -22,7 +25,7 @@ const SHARES: [(&str, i64); 8] = [
     (RECEIVE, 8),
     // One request at a time may exceed the previous key.
     (REQUEST, 4),
-    ("ottla.socket.memory.bytes", 8),
+    (SOCKETS, 8),
     ("ottla.decompression.memory.bytes", 16),
     // A follower has one response from each leader.
     ("replica.fetch.response.max.bytes", 64),
@@ -42,21 +45,25 @@ const STATE: [StateKind; 7] = [
     StateKind::ShareSessions,
 ];
 
-/// Add the settings that follow from the memory, which is that of the control group unless it is set.
+/// Add the settings that follow from the memory, which is that of the control group or half of the machine's,
+/// unless it is set.
 pub(super) fn complete(input: &Input<'_>, settings: &mut Settings) {
     let read = |path: &_| {
         let bytes = (input.read)(path).ok()?;
         Some(String::from_utf8_lossy(&bytes).into_owned())
     };
-    if !settings.contains_key(MEMORY)
-        && let Some(limit) = control_group::memory_limit(&read)
-    {
-        let (value, origin) = (
-            Value::Long(limit.cast_signed()),
-            Origin::Derived("the control group"),
-        );
-        settings.insert(MEMORY.to_owned(), Setting { value, origin });
+    let of_machine = || free_memory::of_machine(&read).map(|(_, total)| (total / 2, OF_MACHINE));
+    let of_group =
+        control_group::memory_limit(&read).map(|it| (it, Origin::Derived("the control group")));
+    if let Some((bytes, origin)) = of_group.or_else(of_machine) {
+        let value = Value::Long(bytes.cast_signed());
+        settings
+            .entry(MEMORY.to_owned())
+            .or_insert(Setting { value, origin });
     }
+    let is_of_machine = settings
+        .get(MEMORY)
+        .is_some_and(|it| it.origin == OF_MACHINE);
     let Some(memory) = settings.get(MEMORY).and_then(limit_of) else {
         return;
     };
@@ -80,6 +87,8 @@ pub(super) fn complete(input: &Input<'_>, settings: &mut Settings) {
     for (name, divisor) in SHARES {
         let share = match name {
             RECEIVE if has_queue_limit => continue,
+            // The kernel limits the sockets of the whole machine itself.
+            SOCKETS if is_of_machine => continue,
             REQUEST => (memory / divisor).max(least_request),
             _ => memory / divisor,
         };
@@ -212,6 +221,23 @@ mod tests {
             let line = limited.memory_summary().unwrap();
             assert!(line.contains(&format!(" share {budget} MiB;")), "{line}");
         }
+    }
+
+    #[test]
+    fn without_a_limit_the_budget_is_half_of_the_machine() {
+        let read = |path: &Path| match path.to_str() {
+            Some("/proc/meminfo") => Ok(b"MemTotal: 2097152 kB\nMemFree: 1024 kB\n".to_vec()),
+            _ => Err(io::Error::from(io::ErrorKind::NotFound)),
+        };
+        let input = Input {
+            read: &read,
+            ..Input::default()
+        };
+        let of_machine = load(&input).1.unwrap();
+        assert_eq!(of_machine.limit(MEMORY), Some(1 << 30));
+        assert_eq!(of_machine.limit(RECEIVE), Some(128 << 20));
+        assert_eq!(of_machine.limit(StateKind::Metadata.key()), Some(756 << 20));
+        assert_eq!(of_machine.limit(SOCKETS), None);
     }
 
     #[test]

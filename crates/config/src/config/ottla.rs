@@ -103,8 +103,9 @@ config_keys! {
         /// Which replicas must fsync a record before it is committed, when a partition has three or more replicas and
         /// all are in sync: a `majority`, or `all`. With `all`, a stall on any one disk delays producers.
         String "ottla.commit.disks" = "majority", ReadOnly, OneOf(&["majority", "all"]), Applied;
-        /// Memory budget of the node, in bytes. Defaults to its cgroup (container) limit. Buffers get fixed shares of
-        /// it and all kinds of state share one pool, unless their own keys are set. 0 means no limit.
+        /// Memory budget of the node, in bytes. Defaults to its cgroup (container) limit, or else to half of the RAM.
+        /// Buffers get fixed shares of it and all kinds of state share one pool, unless their own keys are set. 0 means
+        /// no limit.
         Long "ottla.memory.bytes" = null, ReadOnly, AtLeast(0), Applied;
         /// Memory for socket buffers larger than Apache Kafka's, in bytes. Once it is used up, additional connections
         /// with a backlog get small buffers. Unlimited by default.
