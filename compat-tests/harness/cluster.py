@@ -18,6 +18,8 @@ from .waiting import assert_eventually, retrying
 CLUSTER_ID = "Y29tcGF0LXRlc3RzLTAwMg"
 # A broker that was killed is let in again after its session, so tests need short ones.
 SESSIONS = {"broker.session.timeout.ms": "3000", "broker.heartbeat.interval.ms": "500"}
+# Apache Kafka's defaults, so that a case means the same under both kinds of controllers.
+UNREPLICATED = {"default.replication.factor": "1", "min.insync.replicas": "1"}
 # The ids of brokers begin at 1.
 FIRST_CONTROLLER = 100
 # How long the cluster may take to elect a controller, or to notice that a broker has gone.
@@ -56,7 +58,8 @@ class OttlaController(Ottla):
     """The same of Ottla. It is formatted only if that takes options."""
 
     def __init__(self, settings: dict[str, str], format_options: list[str], binary: Path) -> None:
-        super().__init__({"controller.listener.names": "CONTROLLER", "ottla.cluster.id": CLUSTER_ID, **SESSIONS, **settings}, binary)
+        super().__init__({"controller.listener.names": "CONTROLLER", "ottla.cluster.id": CLUSTER_ID, **SESSIONS, **UNREPLICATED, **settings},
+                         binary)
         self.format_options = format_options
 
     def before_start(self) -> None:

@@ -6,7 +6,7 @@ import urllib.request
 
 from . import schema, wire
 from .broker import PANIC, Ottla, Started, free_port
-from .cluster import CLUSTER_ID, SESSIONS, Cluster, launch
+from .cluster import CLUSTER_ID, SESSIONS, UNREPLICATED, Cluster, launch
 from .context import Context
 from .network import Network
 from .waiting import TooLate, retrying, wait_until
@@ -35,7 +35,7 @@ class Voters(Cluster):
                 "process.roles": "broker,controller", "node.id": str(node), "controller.listener.names": "CONTROLLER",
                 "listeners": f"PLAINTEXT://{address}:{port},CONTROLLER://{listener}", "ottla.http.listener": f"{address}:{free_port()}",
                 "controller.quorum.voters": ",".join(f"{other}@{at}" for other, at in listeners.items()),
-                "ottla.cluster.id": CLUSTER_ID, **(SESSIONS if short_sessions else {}), **properties[node]})
+                "ottla.cluster.id": CLUSTER_ID, **(SESSIONS if short_sessions else {}), **UNREPLICATED, **properties[node]})
             self.place(made, node, port)
             self.nodes[node] = made
         self.controllers = list(self.nodes.values())

@@ -287,7 +287,11 @@ async fn without_a_controlled_shutdown_a_broker_stops_as_the_leader() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_brokers_replicate_while_each_of_them_restarts() {
-    let mut one = combined(&[("leader.imbalance.check.interval.seconds", "1")]).await;
+    let settings = [
+        ("leader.imbalance.check.interval.seconds", "1"),
+        ("min.insync.replicas", "1"),
+    ];
+    let mut one = combined(&settings).await;
     let (mut two, mut three) = (member(2, &one, &[]).await, member(3, &one, &[]).await);
     assert_eq!(three.cluster_id(), one.cluster_id());
     create(&mut three.client().await, "t", &[2, 1, 3]).await;

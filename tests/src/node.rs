@@ -74,6 +74,8 @@ impl Node {
             "broker.heartbeat.interval.ms=200".to_owned(),
             "broker.session.timeout.ms=3000".to_owned(),
             "ottla.journal.bytes=1048576".to_owned(),
+            "default.replication.factor=1".to_owned(),
+            "min.insync.replicas=1".to_owned(),
         ];
         Self {
             id,
@@ -142,6 +144,13 @@ impl Node {
     /// Leave the timeouts of heartbeats and sessions at their defaults, with which failed brokers are fenced early.
     pub fn default_timeouts(&mut self) {
         self.settings.retain(|it| !it.starts_with("broker."));
+    }
+
+    /// Leave the replication factor and `min.insync.replicas` to the cluster. Otherwise both are 1, as in Apache Kafka.
+    pub fn default_replication(&mut self) {
+        let keys = ["default.replication.factor=", "min.insync.replicas="];
+        self.settings
+            .retain(|it| !keys.iter().any(|key| it.starts_with(key)));
     }
 
     /// Give the node the single role `controller`.

@@ -154,7 +154,6 @@ def wrong_values_are_refused(context: Context) -> None:
         ({"tier": {**TIER, "endpoint": "http://store.example", "caSecret": "store"}}, "https://"),
         ({"tier": TIER, "extraEnv": [{"name": "AWS_ENDPOINT_URL_S3", "value": "https://store.example"}]}, "Use tier.endpoint"),
         ({"config": {"a\nsuper.users": "User:x"}}, "does not match"),
-        ({"config": {"min.insync.replicas": 0}}, "a whole number from 1"),
         ({"config": {"log.retention.bytes": 2**63 - 1}}, "in quotes"),
         ({"config": {"rsm.config.storage.aws.secret.access.key": "secret"}}, "would be readable"),
         ({"tls": {"coversNodeServices": True}}, "needs tls.existingSecret"),
@@ -248,13 +247,6 @@ def check_upgrades(helm: Helm, before: Tree, *changes: tuple[Tree, str]) -> None
 
 
 @SUITE.case
-def min_insync_replicas_cannot_change(context: Context) -> None:
-    """The value of the first start wins, so the message names the command that changes it. Writing out the default is no change."""
-    helm, key, command = Helm(context), "min.insync.replicas", "ottla cluster config --set min.insync.replicas"
-    check_upgrades(helm, {"nodes": 3}, ({"config": {key: 3}}, f"{command}=3"), ({"config": {key: "2"}}, ""))
-    check_upgrades(helm, {"config": {key: 2}}, ({"config": {}}, f"{command}=1"))
-
-
 @SUITE.case
 def the_tier_moves_only_on_purpose(context: Context) -> None:
     """The value that allows a move names the new store, so one that was left from an earlier move allows no other."""

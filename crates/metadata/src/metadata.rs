@@ -42,8 +42,9 @@ pub mod raft_log;
 pub mod random_id;
 pub mod record;
 pub(crate) mod record_log;
-mod round;
 #[doc(hidden)]
+pub mod replication_settings;
+mod round;
 pub mod schema_topic;
 pub mod service;
 #[doc(hidden)]

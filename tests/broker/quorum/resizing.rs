@@ -164,3 +164,33 @@ fn the_leader_retires_itself_and_a_dead_voter_is_retired_but_never_one_that_is_n
     has_replicas(&broker, "t", 3);
     has(&broker, &Vec::from_iter(values.iter().map(String::as_str)));
 }
+
+#[test]
+fn a_single_node_that_grows_without_settings_replicates_its_offsets_and_new_topics() {
+    let mut nodes = Vec::from_iter((1..=3).map(|id| Node::new(OTTLA, id)));
+    nodes.iter_mut().for_each(Node::default_replication);
+    nodes[0].set("offsets.topic.num.partitions=2");
+    start(&mut nodes[..1]);
+    create(&nodes[0], "t", 1);
+    write(&nodes[0], "a");
+    eventually(|| nodes[0].ask("group reset-offsets g -t t --to 1 --execute", ""));
+    nodes[0].stop();
+
+    let list = voter_list(&nodes);
+    nodes.iter_mut().for_each(|node| node.set(&list));
+    start(&mut nodes);
+    eventually(|| nodes[0].ask("topic create new", ""));
+    for topic in ["__consumer_offsets", "new"] {
+        has_replicas(&nodes[0], topic, 3);
+        needs_in_sync(&nodes[0], topic, 2);
+    }
+    has_replicas(&nodes[0], "t", 1);
+
+    for node in &mut nodes {
+        node.stop();
+        node.set("min.insync.replicas=1");
+        node.start();
+        node.ready();
+    }
+    needs_in_sync(&nodes[0], "new", 1);
+}

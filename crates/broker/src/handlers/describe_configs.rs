@@ -26,6 +26,7 @@ use crate::config::dynamic_group::INTERNAL_KEYS;
 use crate::config::{self, GROUP_KEYS, KEYS, Key};
 use crate::metadata::controller::error_text;
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use crate::metadata::replication_settings::{DEFAULT_FACTOR, default_factor};
 use crate::metadata::service::MetadataService;
 use crate::metadata::topic_name;
 use crate::partition::kept_tail;
@@ -228,11 +229,12 @@ impl Query<'_> {
         let wanted = (KEYS.iter()).filter(|key| self.wants(key.name) && exists(key.name));
         Ok(wanted
             .map(|key| {
-                self.entry(
-                    key,
-                    dynamic::describe_broker(key, &layers),
-                    key.is_read_only(),
-                )
+                let mut entry = dynamic::describe_broker(key, &layers);
+                if key.name == DEFAULT_FACTOR && entry.source == ConfigSource::Default {
+                    let factor = default_factor(&self.metadata.config, self.image);
+                    entry.value = Some(factor.to_string());
+                }
+                self.entry(key, entry, key.is_read_only())
             })
             .chain(self.listener_configs(|_| true))
             .chain(self.foreign_configs(self.image.configs.broker(own)))

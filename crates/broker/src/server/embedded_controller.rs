@@ -24,7 +24,7 @@ use crate::metadata::loader::MetadataLoader;
 use crate::metadata::quorum::Identity;
 use crate::metadata::raft_log::{LogReplay, MetadataLog, MetadataLogConfig};
 use crate::metadata::record::MetadataRecord;
-use crate::metadata::{incarnation, kafka_release};
+use crate::metadata::{incarnation, kafka_release, replication_settings};
 
 /// Opens the metadata log in `dirs` as its leader. A new log gets the initial records of a cluster.
 pub(super) fn open(
@@ -134,9 +134,18 @@ pub(super) fn registration(
             .with_port(port)
             .with_security_protocol(*protocol as i16)
     });
-    let features = supported_features().map(|(name, min, max)| {
+    let features = supported_features().map(|(name, min, max)| (name.to_owned(), min, max));
+    // A member of a cluster announces its settings only to Ottla's controllers.
+    let settings = config
+        .is_single_node()
+        .then(|| replication_settings::features(config));
+    let settings = settings
+        .into_iter()
+        .flatten()
+        .map(|(name, max)| (name, 0, max));
+    let features = features.chain(settings).map(|(name, min, max)| {
         Feature::default()
-            .with_name(StrBytes::from_static_str(name))
+            .with_name(StrBytes::from_string(name))
             .with_min_supported_version(min)
             .with_max_supported_version(max)
     });

@@ -35,6 +35,7 @@ use crate::coordinator::transaction::other_brokers::OtherBrokers;
 use crate::metadata::broker_epoch::BrokerEpoch;
 use crate::metadata::controller_client::{ControllerCall, ControllerClient};
 use crate::metadata::metadata_publisher::MetadataPublisher;
+use crate::metadata::replication_settings::overridden_min_isr;
 use crate::metadata::service::MetadataService;
 use crate::mirror::{self, Mirrors};
 use crate::network::NetworkResources;
@@ -97,6 +98,9 @@ pub(super) async fn recover(
         .map_err(|(name, error)| StartError::Ssl { name, error })?;
     let signing_keys = listeners::signing_keys(config)?;
     let broker_epoch = source.register(&registration, &cluster_id)?;
+    if let Some(warning) = overridden_min_isr(config, source.image()) {
+        tracing::warn!(target: LOG_TARGET, "{warning}");
+    }
     restore.continue_metadata(&mut source).await?;
     let metadata_log = source.files();
 

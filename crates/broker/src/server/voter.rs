@@ -113,7 +113,7 @@ impl RunningVoter {
         let (dirs, kafka_log) = formation::lock_dirs(fs, config, &**clock)?;
         let details =
             VoterDetails::own(dirs.identity().directory_id, endpoints(config, &addresses))
-                .with_group_acls(!config.ignores_groups());
+                .configured(config);
         let certificates = SslContexts::of_controllers(config, clock);
         let certificates = certificates.map_err(|(name, error)| StartError::Ssl { name, error })?;
         let certificates = Arc::new(certificates);

@@ -21,6 +21,7 @@ use super::{group_troubles, mirrors, remote_tier};
 use crate::broker::Broker;
 use crate::client::schema_decoder::SchemaSource;
 use crate::cluster_health::{DefaultReplicas, older_nodes};
+use crate::metadata::replication_settings::default_factor;
 use crate::network::connection_slots::ConnectionSlots;
 use crate::partition::log_dirs::LogDirState;
 use crate::partition::record_count::MarkerSearch;
@@ -217,7 +218,10 @@ impl Reader<'_> {
     /// The values of [`DefaultReplicas::KEYS`].
     pub(super) fn default_replicas(&self) -> [i32; 4] {
         let factor = |key| self.broker.config().get(key)?.parse().ok();
-        DefaultReplicas::KEYS.map(|key| factor(key).unwrap_or(0))
+        let mut factors = DefaultReplicas::KEYS.map(|key| factor(key).unwrap_or(0));
+        let image = self.broker.metadata().image();
+        factors[0] = default_factor(self.broker.config(), &image).into();
+        factors
     }
 
     /// The last stable offsets of the led partitions that have an open transaction.

@@ -98,7 +98,8 @@ config_keys! {
         Long "log.message.timestamp.before.max.ms" = 9223372036854775807, ClusterWide, AtLeast(0), Applied;
         /// Maximum time that a producer's timestamp may be ahead of the broker's clock, in ms.
         Long "log.message.timestamp.after.max.ms" = 3600000, ClusterWide, AtLeast(0), Applied;
-        /// Minimum number of in-sync replicas for writes with acks=all.
+        /// Minimum number of in-sync replicas for writes with acks=all. If no node of a cluster sets it, it is 2 once
+        /// there are three brokers.
         Int "min.insync.replicas" = 1, ClusterWide, AtLeast(1), Applied;
         /// Maximum size of a record in a compressed batch after decompression, in bytes.
         Int "max.decompressed.message.bytes" = 2147483639, ClusterWide, Between(1, 2_147_483_639), Applied;

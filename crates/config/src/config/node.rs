@@ -20,7 +20,8 @@ config_keys! {
         delete_topic_enable: bool, "delete.topic.enable" = true, ReadOnly, Any, Applied;
         /// Default number of partitions for new topics.
         num_partitions: i32, "num.partitions" = 1, ReadOnly, AtLeast(1), Applied;
-        /// Default replication factor for new topics.
+        /// Default replication factor for new topics. If no node of a cluster sets it, it is the number of brokers, up
+        /// to 3.
         default_replication_factor: i32, "default.replication.factor" = 1, ReadOnly, Any, Applied;
         /// Log directories that receive no new partitions; each must be listed in `log.dirs`. `*` cordons all of them,
         /// so the broker receives no new replicas.

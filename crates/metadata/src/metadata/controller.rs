@@ -36,6 +36,7 @@ mod reconcile_partitions;
 mod register_controller;
 mod registration;
 mod replacements;
+mod replication_defaults;
 pub mod restore;
 mod schema_validation;
 mod striped_replica_placer;
@@ -69,7 +70,7 @@ pub use presence::{
     controllers_derive_elr, controllers_have_majority_commits, has_majority_commits, keeps_min_isr,
     uncounted_replicas,
 };
-pub(crate) use presence::{FORMER_VOTER_FEATURE, SILENCE_LIMIT, has_feature};
+pub(crate) use presence::{FORMER_VOTER_FEATURE, SILENCE_LIMIT, controllers_have, has_feature};
 #[doc(hidden)]
 pub use presence::{REPLICA_FIELDS_FEATURE, knows_replica_fields};
 pub use registration::{SHARE_VERSION, STREAMS_VERSION, supported_features};

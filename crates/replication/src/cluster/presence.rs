@@ -26,6 +26,7 @@ use crate::metadata::controller::{
     REPLICA_FIELDS_FEATURE, SCHEMAS_FEATURE,
 };
 use crate::metadata::group_acls::{GROUPS_CLAIM_FEATURE, GROUPS_FEATURE};
+use crate::metadata::replication_settings;
 use crate::shutdown::Shutdown;
 
 /// How long a voter may take to accept a connection, or to answer. After that another connection is tried.
@@ -199,8 +200,8 @@ fn is_of_ottla(connection: &Connection) -> bool {
 }
 
 /// The features by which this broker says that it sends signs of life, that its replicas have on disk what they
-/// acknowledge, and which protections it has.
-pub(super) fn own_features(config: &BrokerConfig) -> Vec<&'static str> {
+/// acknowledge, and which protections and replication settings it has. Each has its maximum level.
+pub(super) fn own_features(config: &BrokerConfig) -> Vec<(String, i16)> {
     let mut names = vec![
         PRESENCE_FEATURE,
         REASSIGNMENT_FEATURE,
@@ -218,22 +219,27 @@ pub(super) fn own_features(config: &BrokerConfig) -> Vec<&'static str> {
     if config.has_schema_registry() {
         names.push(SCHEMAS_FEATURE);
     }
-    names
+    let features = names.into_iter().map(|name| (name.to_owned(), 1));
+    features
+        .chain(replication_settings::features(config))
+        .collect()
 }
 
 /// The registration for the controller on `connection`. One that takes signs of life is also told `own_features`.
 pub(super) fn registration_for(
     connection: &Connection,
     request: &BrokerRegistrationRequest,
-    own_features: &[&'static str],
+    own_features: &[(String, i16)],
 ) -> BrokerRegistrationRequest {
     let mut request = request.clone();
     if is_of_ottla(connection) {
-        request.features.extend(own_features.iter().map(|name| {
-            Feature::default()
-                .with_name(StrBytes::from_static_str(name))
-                .with_max_supported_version(1)
-        }));
+        request
+            .features
+            .extend(own_features.iter().map(|(name, max)| {
+                Feature::default()
+                    .with_name(StrBytes::from_string(name.clone()))
+                    .with_max_supported_version(*max)
+            }));
     }
     request
 }

@@ -156,11 +156,6 @@
 {{- end -}}
 {{- end -}}
 
-{{- /* An upgrade could not correct this one. */ -}}
-{{- if not (regexMatch `^[1-9][0-9]*$` (get (include "ottla.record" . | fromYaml) "ottla/min-insync-replicas")) -}}
-{{- fail "config: min.insync.replicas must be a whole number from 1." -}}
-{{- end -}}
-
 {{- range $key, $_ := .Values.podAnnotations -}}
 {{- if hasPrefix "ottla/" $key -}}
 {{- fail (printf "podAnnotations: %s would override the chart's settings. Use config for the keys of the broker." $key) -}}
@@ -229,10 +224,6 @@
 {{- $to := get $new "ottla/tier-endpoint" -}}
 {{- if and (get $old "ottla/tier") $from (ne $from $to) (ne $to (.Values.upgrade.tierMovedTo | default "" | trimSuffix "/")) -}}
 {{- fail (printf "tier.endpoint cannot change: the records at %s would be lost to the cluster. If the new store has all of them, set upgrade.tierMovedTo=%s." $from $to) -}}
-{{- end -}}
-{{- $minimum := get $old "ottla/min-insync-replicas" -}}
-{{- if and $minimum (ne $minimum (get $new "ottla/min-insync-replicas")) -}}
-{{- fail (printf "config: the cluster has stored min.insync.replicas at its first start, so this change would have no effect. Keep it at %s here, and run `ottla cluster config --set min.insync.replicas=%s`." $minimum (get $new "ottla/min-insync-replicas")) -}}
 {{- end -}}
 {{- if $isNewScram -}}
 {{- if not .Values.upgrade.scramUsersAdded -}}

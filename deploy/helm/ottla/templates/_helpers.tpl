@@ -103,7 +103,6 @@ ottla/protocol: {{ include "ottla.protocol" . | quote }}
 {{- end }}
 ottla/tier: {{ .Values.tier.url | default "" | trimSuffix "/" | quote }}
 ottla/tier-endpoint: {{ .Values.tier.endpoint | default "amazon" | trimSuffix "/" | quote }}
-ottla/min-insync-replicas: {{ dig "min.insync.replicas" (empty (include "ottla.isQuorum" .) | ternary 1 2) (.Values.config | default dict) | quote }}
 {{- if eq .Values.auth.mechanism "PLAIN" }}
 ottla/scram-users: ""
 {{- else }}

@@ -18,10 +18,10 @@ use crate::cli::connect::CommandError;
 use crate::cli::exit::Exit;
 use crate::cli::table::Table;
 use crate::client::{Client, ClientError, PATIENCE, Retry, check};
+use crate::metadata::replication_settings::{DEFAULT_FACTOR, SAFE_FACTOR, SAFE_MIN_ISR};
 use crate::metadata::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use crate::planner::Broker;
 
-const DEFAULT_FACTOR: &str = "default.replication.factor";
 /// The internal topics, and the keys with their replication factors.
 const INTERNAL: [(&str, &str); 3] = [
     (OFFSETS_TOPIC, "offsets.topic.replication.factor"),
@@ -34,9 +34,6 @@ const INTERNAL: [(&str, &str); 3] = [
         "share.coordinator.state.topic.replication.factor",
     ),
 ];
-/// With these, a partition survives the loss of a broker, and can be written meanwhile.
-const USUAL_FACTOR: usize = 3;
-const USUAL_MINIMUM: usize = 2;
 
 /// What topics should have.
 #[derive(Args, Clone, Debug)]
@@ -103,7 +100,7 @@ impl Target {
     ) -> Result<Self, CommandError> {
         let given = wanted.replication_factor.map(usize::from);
         let factor = given.unwrap_or(match defaults.factor() {
-            ..=1 => USUAL_FACTOR.min(usable + down).max(1),
+            ..=1 => (SAFE_FACTOR as usize).min(usable + down).max(1),
             factor => factor,
         });
         if factor > usable {
@@ -112,10 +109,10 @@ impl Target {
                  more, or give a lower --replication-factor"
             )));
         }
-        let usual = if factor < USUAL_FACTOR {
+        let usual = if factor < SAFE_FACTOR as usize {
             1
         } else {
-            USUAL_MINIMUM
+            SAFE_MIN_ISR as usize
         };
         let minimum = wanted.min_insync_replicas.map(usize::from);
         let minimum = minimum.unwrap_or(defaults.highest(KEY).clamp(usual, factor));

@@ -19,6 +19,7 @@ use crate::config::topic::shown_keys;
 use crate::config::{mirror_topic, tiered_topic};
 use crate::metadata::image::{ConfigResourceType, PartitionRegistration};
 use crate::metadata::record::{ConfigRecord, MetadataRecord, TopicRecord};
+use crate::metadata::replication_settings::default_factor;
 use crate::metadata::{tier_metadata, topic_name};
 use crate::platform;
 
@@ -97,7 +98,7 @@ impl Controller<'_> {
         };
         self.check_quota(partitions.len())?;
         Ok(NewTopic {
-            id: TopicId((self.new_id)()),
+            id: self.new_topic_id(topic.assignments.is_empty() && topic.replication_factor == -1),
             configs,
             partitions,
         })
@@ -171,10 +172,8 @@ impl Controller<'_> {
         &self,
         topic: &CreatableTopic,
     ) -> Result<Vec<PartitionRegistration>, ApiError> {
-        let default_factor =
-            i16::try_from(self.config.node.default_replication_factor).unwrap_or(i16::MAX);
         let factor = match topic.replication_factor {
-            -1 => default_factor,
+            -1 => default_factor(self.config, self.image),
             factor if factor > 0 => factor,
             _ => {
                 let message =

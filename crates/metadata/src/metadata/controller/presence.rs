@@ -76,7 +76,7 @@ pub fn controllers_clear_elr(cluster: &ClusterImage) -> bool {
     controllers_have(cluster, CLEAR_ELR_FEATURE)
 }
 
-fn controllers_have(cluster: &ClusterImage, feature: &str) -> bool {
+pub(crate) fn controllers_have(cluster: &ClusterImage, feature: &str) -> bool {
     let mut voters = cluster.current_controllers().peekable();
     voters.peek().is_some() && voters.all(|it| it.features.iter().any(|it| it.name == feature))
 }

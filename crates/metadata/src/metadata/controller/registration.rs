@@ -227,6 +227,7 @@ impl Controller<'_> {
             cordoned_log_dirs: None,
         };
         records.push(record.into());
+        records.extend(self.apply_replication_settings(&records));
         Ok(Decision {
             records,
             response: BrokerRegistrationResponse::default().with_broker_epoch(broker_epoch),

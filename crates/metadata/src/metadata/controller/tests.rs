@@ -13,6 +13,7 @@ mod heartbeats;
 mod mutation_quota;
 mod reassignments;
 mod registration;
+mod replication_defaults;
 mod returning_brokers;
 mod scram;
 mod simulation;

@@ -135,7 +135,9 @@ impl ActiveController {
             let recovery = self.replica.recovery_records(&applied.image, now);
             records.extend(recovery.map_err(refused)?);
         }
-        records.extend(self.repairs(&applied, &records, now));
+        records.extend(self.consequences(&applied, now, |it| it.repair_partitions(&records)));
+        records
+            .extend(self.consequences(&applied, now, |it| it.apply_replication_settings(&records)));
         self.commit(tenure, &applied, (&control, &records), now)
             .await?;
         if is_recovered {
@@ -150,12 +152,12 @@ impl ActiveController {
         Ok(())
     }
 
-    /// The partition changes that follow the `first` records of an epoch, before any other decision.
-    fn repairs(
+    /// The records that follow those about the voters, before any other decision.
+    fn consequences(
         &self,
         applied: &Applied,
-        first: &[MetadataRecord],
         now: Timestamp,
+        decide: impl FnOnce(&Controller<'_>) -> Vec<MetadataRecord>,
     ) -> Vec<MetadataRecord> {
         let controller = Controller {
             image: &applied.image,
@@ -166,18 +168,21 @@ impl ActiveController {
             new_id: &new_id,
             partition_change_allowed: &|_| true,
         };
-        controller.repair_partitions(first)
+        decide(&controller)
     }
 
     /// Write what the metadata log lacks about the voters, if anything.
     async fn follow_voters(&mut self, tenure: Tenure, seats: &Seats) -> Result<(), Failure> {
         let applied = self.applied()?;
         let control = seats.control_records(applied.kraft_version, &applied.voters);
-        let records = seats.registrations(&applied.image);
+        let mut records = seats.registrations(&applied.image);
         if control.is_empty() && records.is_empty() {
             return Ok(());
         }
-        self.commit(tenure, &applied, (&control, &records), self.clock.now())
+        let now = self.clock.now();
+        records
+            .extend(self.consequences(&applied, now, |it| it.apply_replication_settings(&records)));
+        self.commit(tenure, &applied, (&control, &records), now)
             .await
     }
 

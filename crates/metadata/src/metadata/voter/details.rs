@@ -8,12 +8,14 @@ use ottla_protocol::schema::{DecodeError, Encoding, Field, decode_all, messages}
 use ottla_quorum::MemberId;
 use uuid::Uuid;
 
+use crate::config::BrokerConfig;
 use crate::metadata::controller::{
     CLEAR_ELR_FEATURE, MAJORITY_FEATURE, REASSIGNMENT_FEATURE, supported_features,
 };
 use crate::metadata::group_acls::GROUPS_FEATURE;
 use crate::metadata::record::control::{KRaftVersionFeature, Voter, VoterEndpoint};
 use crate::metadata::record::{ControllerEndpoint, ControllerFeature, RegisterControllerRecord};
+use crate::metadata::replication_settings;
 
 const ENCODING: Encoding = Encoding::flexible(0);
 
@@ -47,14 +49,16 @@ impl VoterDetails {
         }
     }
 
-    /// The same for a voter that applies the ACLs for groups, if it does.
-    #[doc(hidden)]
-    pub fn with_group_acls(mut self, applies: bool) -> Self {
-        self.features.extend(applies.then(|| ControllerFeature {
-            name: GROUPS_FEATURE.to_owned(),
-            min_supported_version: 0,
-            max_supported_version: 1,
-        }));
+    /// The same with the features that depend on the configuration of the voter.
+    pub fn configured(mut self, config: &BrokerConfig) -> Self {
+        let mut features = replication_settings::features(config);
+        features.extend((!config.ignores_groups()).then(|| (GROUPS_FEATURE.to_owned(), 1)));
+        self.features
+            .extend(features.into_iter().map(|(name, max)| ControllerFeature {
+                name,
+                min_supported_version: 0,
+                max_supported_version: max,
+            }));
         self
     }
 

@@ -61,7 +61,7 @@ pub(in crate::cluster) struct Dependencies {
     pub(in crate::cluster) channel: ControllerChannel,
     pub(in crate::cluster) registration: BrokerRegistrationRequest,
     /// The features that only Ottla's controllers are told.
-    pub(in crate::cluster) own_features: Vec<&'static str>,
+    pub(in crate::cluster) own_features: Vec<(String, i16)>,
     /// The signs of life end with the heartbeats.
     pub(in crate::cluster) _presence: Sending,
     pub(in crate::cluster) epoch: BrokerEpoch,
