@@ -72,7 +72,7 @@ def one_node_gets_its_acls(release: Release) -> None:
     """From the upgrade that turns them on. Its Job has no password of the nodes, and logs in as the administrator."""
     release.give_credentials(["alice", "bob", "admin"])
     auth = {**AUTH, "users": ["alice", "bob", "admin"]}
-    release.apply({"auth": {**auth, "admins": []}, "topics": [{"name": "orders"}]})
+    release.apply({"auth": {**auth, "admins": [], "allowFullAccess": True}, "topics": [{"name": "orders"}]})
     release.apply({"auth": auth, "acls": [ALICE]}, "--wait-for-jobs")
     alice = replace(release.inside(), protocol="SASL_PLAINTEXT", user="alice")
     alice.write("orders", 1)

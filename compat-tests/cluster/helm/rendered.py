@@ -14,7 +14,7 @@ from harness.suite import Suite
 
 SUITE = Suite("helm", f"Helm {HELM_VERSION}")
 TLS = {"existingSecret": "certificate"}
-AUTH = {"users": ["admin", "alice"], "existingSecret": "passwords"}
+AUTH = {"users": ["admin", "alice"], "existingSecret": "passwords", "allowFullAccess": True}
 SCRAM = {**AUTH, "mechanism": "SCRAM-SHA-512"}
 TIER = {"url": "s3://archive/kafka"}
 ADDRESSES = [{"host": f"kafka-{node}.example", "port": 30000 + node} for node in (1, 2, 3)]
@@ -131,6 +131,7 @@ def wrong_values_are_refused(context: Context) -> None:
         ({"tls": {"combinedPem": "both.pem"}}, "needs tls.existingSecret"),
         ({"auth": {**AUTH, "passwords": ["secret"]}}, "passwords"),
         ({"auth": {"users": ["alice"]}}, "needs auth.existingSecret"),
+        ({"auth": {"users": ["alice"], "existingSecret": "passwords"}}, "auth.users needs auth.admins"),
         ({"auth": {"existingSecret": "passwords"}}, "auth.users is empty"),
         ({"auth": {"admins": ["admin"]}}, "auth.users is empty"),
         ({"auth": {"mechanism": "SCRAM-SHA-512"}}, "auth.users is empty"),

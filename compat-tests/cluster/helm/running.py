@@ -266,7 +266,8 @@ def three_secured_nodes(release: Release) -> None:
 def five_nodes_with_scram(release: Release) -> None:
     """A new quorum takes its users of SCRAM from the Secret, here without TLS."""
     release.give_credentials(["admin", "alice"])
-    release.apply({"nodes": 5, "auth": {"users": ["admin", "alice"], "existingSecret": "passwords", "mechanism": "SCRAM-SHA-256"}})
+    release.apply({"nodes": 5, "auth": {"users": ["admin", "alice"], "existingSecret": "passwords", "mechanism": "SCRAM-SHA-256",
+                                        "allowFullAccess": True}})
     alice = replace(release.inside(), protocol="SASL_PLAINTEXT", mechanism="SCRAM-SHA-256", user="alice")
     admin = replace(alice, user="admin")
     wait_until(lambda: "survives 2 failures" in admin.ottla("quorum", "status").stdout, "five voters", PATIENCE_S, pause_s=0.5)
@@ -277,7 +278,7 @@ def five_nodes_with_scram(release: Release) -> None:
 
 
 def with_users(nodes: int, mechanism: str) -> Tree:
-    return {"nodes": nodes, "auth": {"users": ["admin", "bob"], "existingSecret": "passwords", "mechanism": mechanism}}
+    return {"nodes": nodes, "auth": {"users": ["admin", "bob"], "existingSecret": "passwords", "mechanism": mechanism, "allowFullAccess": True}}
 
 
 def prepare_for_scram(release: Release, values: Tree) -> Client:

@@ -64,8 +64,10 @@ auth:
   existingSecret: ""
   # PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512. SCRAM takes its users from the Secret only at the first start.
   mechanism: PLAIN
-  # With admins, all other users may do only what ACLs allow them.
+  # Required with users. All other users may do only what ACLs allow them.
   admins: []
+  # Allows users without admins. There are no ACLs then, and every user has full access.
+  allowFullAccess: false
 
 external:
   # One address for each node, at which clients outside of Kubernetes reach it:

@@ -32,6 +32,9 @@
 {{- if and (not $auth.users) (or $auth.existingSecret $auth.admins (ne $auth.mechanism "PLAIN")) -}}
 {{- fail "auth.users is empty, so no client would have to log in. Name the users, or remove the other values of auth." -}}
 {{- end -}}
+{{- if and $auth.users (not $auth.admins) (not $auth.allowFullAccess) -}}
+{{- fail "auth.users needs auth.admins, which turns on ACLs. To give every user full access instead, set auth.allowFullAccess=true." -}}
+{{- end -}}
 {{- if has (include "ottla.nodeUser" .) $auth.users -}}
 {{- fail (printf "auth.users: %s is the user of the nodes." (include "ottla.nodeUser" .)) -}}
 {{- end -}}
