@@ -27,6 +27,7 @@ def logins(context: Context) -> None:
     source = one_node(context, {
         **site.properties(), **AUTHORIZER, "listener.name.sasl_ssl.sasl.enabled.mechanisms": ",".join([*MECHANISMS, "OAUTHBEARER"]),
         "sasl.oauthbearer.jwks.endpoint.url": provider.jwks.as_uri(), "sasl.oauthbearer.expected.audience": tokens.AUDIENCE,
+        "sasl.oauthbearer.allow.unverified.issuer": "true",
         f"{bearer}.server.callback.handler.class": f"{PACKAGE}.oauthbearer.OAuthBearerValidatorCallbackHandler",
         f"{bearer}.jaas.config": f"{PACKAGE}.oauthbearer.OAuthBearerLoginModule required;"})
     source.ottla("user", "add", "scram", text=f"{PASSWORDS[SCRAM]}\n")
@@ -51,7 +52,7 @@ def logins(context: Context) -> None:
     replace(token_file, f"{first}\n")
     mirror = one_node(context, with_password("scram", SCRAM, PASSWORDS[SCRAM]) | with_password("plain", "PLAIN", PASSWORDS["PLAIN"])
                       | login("bearer", "OAUTHBEARER", f"sasl.oauthbearer.token.endpoint.url={token_file.as_uri()}"))
-    shown = "".join(mirror.ottla("mirror", command, name) for name in names for command in ("plan", "start"))
+    shown = "".join(mirror.ottla("mirror", command, name, "--without-acls") for name in names for command in ("plan", "start"))
     mirror.catches_up(source, *names)
     eventually(lambda: [mirror.committed(name, name)[0] for name in names], [2, 2, 2], "the offsets of the groups")
 
@@ -137,7 +138,8 @@ def acls(context: Context) -> None:
     mirror = node_for(context, source, AUTHORIZER)
     plan = mirror.ottla("mirror", "plan", "old", "--acls")
     assert "alice" in plan and "bob" in plan, plan
-    mirror.ottla("mirror", "start", "old")
+    assert "--without-acls" in mirror.refused("mirror", "start", "old") and not mirror.topics()
+    mirror.ottla("mirror", "start", "old", "--without-acls")
     assert not listed(mirror)
     mirror.ottla("mirror", "start", "old", "--acls")
     eventually(lambda: listed(mirror), expected, "the ACLs")

@@ -112,7 +112,8 @@ pub(super) async fn run(client: &Client, args: &StartArgs) -> Result<Exit, Comma
     if args.acls {
         acls::show(client, &source, json).await?;
     }
-    if let Some(reason) = reports.unprepared(name) {
+    let obstacles = [reports.unprepared(name), args.undecided_acls(&source).await];
+    for reason in obstacles.into_iter().flatten() {
         notice(&format!("before `start`: {reason}"));
     }
     Ok(exit)

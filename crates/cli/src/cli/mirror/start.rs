@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use clap::Args;
+use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{Offset, Timestamp};
 use serde_json::json;
 
@@ -54,6 +55,9 @@ pub(in crate::cli) struct StartArgs {
     /// Also copy the source's ACLs, except those on the cluster resource
     #[arg(long)]
     pub(super) acls: bool,
+    /// Do not copy the source's ACLs. A source with an authorizer requires either this or --acls
+    #[arg(long, conflicts_with = "acls")]
+    without_acls: bool,
 }
 
 fn own_config(text: &str) -> Result<(String, String), String> {
@@ -64,6 +68,21 @@ fn own_config(text: &str) -> Result<(String, String), String> {
 }
 
 impl StartArgs {
+    /// Why the user has to say what becomes of the source's ACLs: without them, its topics may be open to everybody here.
+    pub(super) async fn undecided_acls(&self, source: &Client) -> Option<String> {
+        if self.acls || self.without_acls {
+            return None;
+        }
+        let reason = match acls::all(source).await {
+            Err(error) if error.code() == Some(ResponseError::SecurityDisabled) => return None,
+            Err(error) => format!("the source may protect its topics with ACLs ({error})"),
+            Ok(_) => "the source protects its topics with ACLs".to_owned(),
+        };
+        Some(format!(
+            "{reason}: pass --acls to copy them, or --without-acls to mirror without them"
+        ))
+    }
+
     fn check_configs(&self) -> Result<(), String> {
         let mut keys = self.config.iter().map(|(key, _)| key);
         if self.without_configs {
@@ -393,6 +412,9 @@ pub(super) async fn run(client: &Client, args: &StartArgs) -> Result<Exit, Comma
         return Err(CommandError::Failed(reason));
     }
     let source = args.selection.connect(client, &reports).await?;
+    if let Some(reason) = args.undecided_acls(&source).await {
+        return Err(CommandError::Failed(reason));
+    }
     let mut plan = Plan::make(client, &source, &reports, args).await?;
     // The ACLs come first, so that no record is here without its protection.
     if args.acls {
