@@ -108,6 +108,7 @@ pub mod topic_name;
 mod transaction;
 mod unapplied;
 pub mod units;
+mod url_secrets;
 pub mod value;
 mod voter_list;
 

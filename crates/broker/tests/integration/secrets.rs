@@ -79,6 +79,15 @@ fn properties(dir: &Path) -> PathBuf {
             writeln!(text, "{key}={SECRET}-{key}").unwrap();
         }
     }
+    for prefix in ["", "listener.name.sasl_plaintext."] {
+        for key in ["token", "jwks"].map(|it| format!("sasl.oauthbearer.{it}.endpoint.url")) {
+            writeln!(
+                text,
+                "{prefix}{key}=https://app:{SECRET}@id.invalid/?key={SECRET}"
+            )
+            .unwrap();
+        }
+    }
     for key in [
         "keystore.key",
         "keystore.certificate.chain",

@@ -97,6 +97,7 @@ fn effective_of(config: &BrokerConfig, is_shown: fn(&str) -> bool) -> String {
         let Some(value) = config.get(name).filter(|_| is_shown(name)) else {
             continue;
         };
+        let value = super::url_secrets::hidden(&value);
         match config.setting(name) {
             Some(setting) => writeln!(text, "# {}\n{name}={}", setting.origin, escape(&value)),
             None => writeln!(text, "# default\n{name}={}", escape(&value)),
@@ -145,6 +146,10 @@ mod tests {
     #[test]
     fn security_settings_can_be_left_out() {
         let config = BrokerConfig::with_overrides([
+            (
+                "authorizer.class.name",
+                "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            ),
             ("super.users", "User:boss"),
             ("listener.name.plaintext.ssl.keystore.location", "/keys"),
             ("listener.name.plaintext.max.connections", "7"),

@@ -289,7 +289,7 @@ fn entry(key: &'static Key, text: Option<String>, synonyms: Vec<ConfigSynonym>) 
     let shown = text.map(|text| key.parse(&text).map_or(text, |value| value.to_string()));
     ConfigEntry {
         name: key.name,
-        value: shown.filter(|_| !key.is_sensitive()),
+        value: shown.and_then(|text| key.shown(&text)),
         source,
         synonyms,
     }
@@ -372,7 +372,7 @@ fn broker_synonyms(
 fn synonym(key: &Key, name: &'static str, text: &str, source: ConfigSource) -> ConfigSynonym {
     ConfigSynonym {
         name,
-        value: (!key.is_sensitive()).then(|| text.to_owned()),
+        value: key.shown(text),
         source,
     }
 }

@@ -112,11 +112,7 @@ impl Key {
             .and_then(|value| self.check.verify(&value).map(|()| value))
             .map_err(|reason| InvalidValue {
                 name: self.name.to_owned(),
-                value: if self.is_sensitive() {
-                    HIDDEN.to_owned()
-                } else {
-                    text.trim().to_owned()
-                },
+                value: self.shown(text.trim()).unwrap_or_else(|| HIDDEN.to_owned()),
                 reason,
             })
     }
@@ -129,6 +125,11 @@ impl Key {
     /// Whether its value is secret.
     pub const fn is_sensitive(&self) -> bool {
         matches!(self.kind, ConfigType::Password)
+    }
+
+    /// A value as others may see it: `None` for a password, and a URL without its secrets.
+    pub fn shown(&self, text: &str) -> Option<String> {
+        (!self.is_sensitive()).then(|| super::url_secrets::hidden(text))
     }
 
     /// Whether it can only be changed by a restart.

@@ -46,7 +46,7 @@ impl Query<'_> {
     ) -> Option<DescribeConfigsResourceResult> {
         let key = config::key(name)?;
         let synonym = |name: &str, value: Option<String>, source: ConfigSource| {
-            let shown = value.filter(|_| !key.is_sensitive());
+            let shown = value.and_then(|text| key.shown(&text));
             sources(source).then(|| {
                 DescribeConfigsSynonym::default()
                     .with_name(StrBytes::from_string(name.to_owned()))
