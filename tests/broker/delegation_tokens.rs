@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test panics on unexpected results")]
 
+use std::net::SocketAddr;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
@@ -44,19 +46,34 @@ fn xor(one: &[u8], other: &[u8]) -> Vec<u8> {
     one.iter().zip(other).map(|(a, b)| a ^ b).collect()
 }
 
-/// A client that logs in with a token by SCRAM-SHA-256 (RFC 5802), and the answer to that.
-async fn with_token(
-    broker: &TestBroker,
+/// A client that logs in with a token, and the answer to that.
+pub(super) async fn with_token(
+    addr: SocketAddr,
     token: &CreateDelegationTokenResponse,
 ) -> (Client, SaslAuthenticateResponse) {
-    let mut client = broker.client().await;
+    with_scram(
+        addr,
+        &token.token_id,
+        &STANDARD.encode(&token.hmac),
+        ",tokenauth=true",
+    )
+    .await
+}
+
+/// A client that logs in by SCRAM-SHA-256 (RFC 5802), and the answer to that.
+pub(super) async fn with_scram(
+    addr: SocketAddr,
+    name: &str,
+    password: &str,
+    extension: &str,
+) -> (Client, SaslAuthenticateResponse) {
+    let mut client = Client::connect(addr).await;
     handshake(&mut client, "SCRAM-SHA-256").await;
-    let bare = format!("n={},r=abc,tokenauth=true", &*token.token_id);
+    let bare = format!("n={name},r=abc{extension}");
     let answer = authenticate(&mut client, format!("n,,{bare}").into_bytes()).await;
     let challenge = String::from_utf8(answer.auth_bytes.to_vec()).unwrap();
     let (nonce, salted) = challenge.split_once(",s=").unwrap();
     let (salt, iterations) = salted.split_once(",i=").unwrap();
-    let password = STANDARD.encode(&token.hmac);
     let salt = [&STANDARD.decode(salt).unwrap()[..], &[0, 0, 0, 1]].concat();
     let mut block = mac(password.as_bytes(), &salt);
     let mut salted_password = block.clone();
@@ -73,7 +90,7 @@ async fn with_token(
     (client, answer)
 }
 
-async fn expire(
+pub(super) async fn expire(
     client: &mut Client,
     token: &CreateDelegationTokenResponse,
     expiry_time_period_ms: i64,
@@ -101,7 +118,7 @@ async fn a_token_stands_for_its_owner_until_it_ends() {
 
     // The token is in the metadata log, and its secret comes from the configuration.
     broker.restart().await;
-    let (mut client, answer) = with_token(&broker, &token).await;
+    let (mut client, answer) = with_token(broker.addr(), &token).await;
     assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
     assert!((1..=HOUR_MS).contains(&answer.session_lifetime_ms));
     client.create_topic("t", 1, &[]).await;
@@ -117,6 +134,6 @@ async fn a_token_stands_for_its_owner_until_it_ends() {
     }
     assert_eq!(expire(&mut alice, &token, -1).await, 0);
     assert_eq!(expire(&mut alice, &token, -1).await, 62);
-    let (_, answer) = with_token(&broker, &token).await;
+    let (_, answer) = with_token(broker.addr(), &token).await;
     assert_eq!(answer.error_code, 58);
 }

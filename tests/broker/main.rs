@@ -52,6 +52,7 @@ mod restart;
 mod restore;
 mod retention;
 mod returning_nodes;
+mod revocation;
 mod sasl;
 mod silent_failures;
 mod soak;

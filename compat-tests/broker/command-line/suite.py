@@ -167,8 +167,10 @@ def encrypted_with_a_login(context: Context) -> None:
     site = secured.Secured(folder, ["alice"])
     context.own_broker(site.properties())
     admin = Shell(context, site.address("PLAINTEXT"))
-    admin.run("ottla user add alice --mechanism scram-sha-256", secured.PASSWORDS["SCRAM-SHA-256"].encode())
+    # The second password replaces the first for both mechanisms.
+    passwords = {**secured.PASSWORDS, "SCRAM-SHA-512": secured.PASSWORDS["SCRAM-SHA-256"]}
     admin.run("ottla user add alice", secured.PASSWORDS["SCRAM-SHA-512"].encode())
+    admin.run("ottla user add alice --mechanism scram-sha-256", passwords["SCRAM-SHA-256"].encode())
     assert b"SCRAM-SHA-256,SCRAM-SHA-512" in admin.run("ottla user list")
     trust = f"ssl.truststore.type=PEM\nssl.truststore.location={site.authority.certificate}\n"
     stranger = f"ssl.truststore.type=PEM\nssl.truststore.location={site.stranger.certificate}\n"
@@ -187,7 +189,7 @@ def encrypted_with_a_login(context: Context) -> None:
         return shell.run(f"ottla consume {topic}")
 
     for mechanism in secured.MECHANISMS:
-        assert attempt("SASL_SSL", "SASL_SSL", trust + login(mechanism, secured.PASSWORDS[mechanism])) == b"sealed\n"
+        assert attempt("SASL_SSL", "SASL_SSL", trust + login(mechanism, passwords[mechanism])) == b"sealed\n"
     assert attempt("SSL", "SSL", trust) == b"sealed\n"
     wrong = login("SCRAM-SHA-512", "wrong")
     for listener, protocol, settings, words in (

@@ -6,12 +6,11 @@ use std::sync::Arc;
 
 pub use ottla_cli::cli::exit::Exit;
 use ottla_cli::cli::exit::fail;
-use ottla_cli::cli::node_command::NodeCommand;
+use ottla_cli::cli::node_command::{NewPassword, NodeCommand};
 use ottla_storage::fs::{Fs, OsFs};
 
 use crate::clock::{Clock, SystemClock};
 use crate::config::BrokerConfig;
-use crate::metadata::record::UserScramCredentialRecord;
 use crate::server::add_user_to_stopped;
 
 mod dry_run;
@@ -50,14 +49,21 @@ fn run_on_node(command: NodeCommand) -> Exit {
             execute,
             transactions,
         } => quorum::recover(&config, execute, transactions),
-        NodeCommand::AddUser(config, user) => add_user(&config.into(), user),
+        NodeCommand::AddUser(config, user) => add_user(&config.into(), &user),
     }
 }
 
-fn add_user(config: &Arc<BrokerConfig>, user: UserScramCredentialRecord) -> Exit {
+fn add_user(config: &Arc<BrokerConfig>, new: &NewPassword) -> Exit {
     let fs: Arc<dyn Fs> = Arc::new(OsFs);
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
-    let Err(error) = add_user_to_stopped(&fs, config, &clock, user) else {
+    let Err(error) = add_user_to_stopped(
+        &fs,
+        config,
+        &clock,
+        &new.user,
+        new.mechanism,
+        new.password.reveal(),
+    ) else {
         return Exit::Success;
     };
     match serve::exit_code(&error) {

@@ -29,6 +29,7 @@ mod node_link;
 mod read_ahead;
 mod receive_rate;
 pub mod request_memory;
+mod revocations;
 pub(crate) mod samples;
 pub mod send;
 mod socket_memory;

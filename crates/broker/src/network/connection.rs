@@ -417,6 +417,11 @@ impl Connection {
             self.refused_client = api::client_id(&frame.bytes).map(str::to_owned);
             self.refused_api = Some((api.name, prefix.api_version));
         })?;
+        // It may have waited for records that were written after the revocation. Other responses are sent, such as that
+        // to a client which has changed its own password.
+        if long_poll::is_fetch(api.key) {
+            self.check_credential()?;
+        }
         let Handled {
             reply,
             client_id,

@@ -11,6 +11,7 @@ use nix::sys::socket;
 use tokio::time::{Duration, Instant};
 
 use crate::lock::lock;
+use crate::security::sasl::Revocable;
 use crate::shutdown::Shutdown;
 
 /// Why the broker closes a connection that is still in use.
@@ -29,6 +30,9 @@ pub enum Eviction {
         "not authenticated when others needed its place (ottla.handshake.max.connections, max.connections)"
     )]
     NotAuthenticated,
+    /// What it has logged in with is no longer valid.
+    #[error("its user was removed, its password was changed, or its delegation token was revoked")]
+    Revoked,
 }
 
 /// Longest client id that is kept of a connection, characters. Clients may send thousands.
@@ -50,6 +54,8 @@ pub struct ConnectionHandle {
     /// Milliseconds from `opened` to the latest request.
     used_after: AtomicU64,
     client: OnceLock<ClientName>,
+    /// What the client has last logged in with.
+    pub(super) credential: Mutex<Option<Revocable>>,
     eviction: OnceLock<Eviction>,
     task: AtomicWaker,
     /// The connection's own descriptor, because a copy would halve the number of possible connections.
@@ -85,6 +91,7 @@ impl ConnectionHandle {
             opened: now,
             used_after: AtomicU64::new(0),
             client: OnceLock::new(),
+            credential: Mutex::new(None),
             eviction: OnceLock::new(),
             task: AtomicWaker::new(),
             socket: Mutex::new(None),
@@ -140,6 +147,12 @@ impl ConnectionHandle {
     /// Whether the connection is about to be closed.
     pub fn is_evicted(&self) -> bool {
         self.eviction.get().is_some()
+    }
+
+    /// Why the connection is about to be closed.
+    #[inline]
+    pub(super) fn eviction(&self) -> Option<Eviction> {
+        self.eviction.get().copied()
     }
 
     /// Resolves when the connection is to be closed. Only the connection's own task may await this.

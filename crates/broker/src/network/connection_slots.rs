@@ -20,6 +20,7 @@ use crate::metadata::image::{ConfigResource, MetadataImage};
 use crate::metadata::metadata_publisher::MetadataPublisher;
 use crate::network::connection_handle::{ConnectionHandle, Eviction};
 use crate::network::connection_rate::ConnectionRates;
+use crate::network::revocations::Revocations;
 use crate::network::socket_memory::SocketMemory;
 use crate::quota::rate::Windows;
 use crate::telemetry::LimitUsage;
@@ -47,6 +48,7 @@ pub struct ConnectionSlots {
     relay: OnceLock<Arc<Relay>>,
     /// What the sockets of the connections share.
     pub(super) socket_memory: SocketMemory,
+    pub(super) revocations: Revocations,
 }
 
 #[derive(Debug, Default)]
@@ -94,6 +96,7 @@ impl ConnectionSlots {
             changed: Notify::new(),
             relay: OnceLock::new(),
             socket_memory: SocketMemory::new(config),
+            revocations: Revocations::default(),
             started: Instant::now(),
         }
     }
@@ -205,6 +208,15 @@ impl ConnectionSlots {
 
 impl MetadataPublisher for ConnectionSlots {
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        if delta.credentials_changed() {
+            let open = || {
+                self.connections()
+                    .into_iter()
+                    .map(|(.., handle)| handle)
+                    .collect()
+            };
+            self.revocations.changed(image, open);
+        }
         let node = self.config.node_id();
         let changed = delta.changed_configs();
         if [ConfigResource::broker(node), ConfigResource::all_brokers()]

@@ -10,10 +10,11 @@ use super::{StartError, embedded_controller};
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::metadata::format::METADATA_DIR;
-use crate::metadata::record::{MAX_STRING_LEN, MetadataVersion, UserScramCredentialRecord};
+use crate::metadata::record::{MAX_STRING_LEN, MetadataVersion};
 use crate::metadata::voter::voter_state::VoterState;
+use crate::security::sasl::scram::credential;
 
-/// Appends `user` to the metadata log, as the controller of the node does after its start.
+/// Appends the credentials of `user` to the metadata log, as the controller of the node does after its start.
 ///
 /// # Errors
 /// The node runs, its directories cannot be written, or its metadata belongs to other controllers.
@@ -21,10 +22,12 @@ pub(crate) fn add_user_to_stopped(
     fs: &Arc<dyn Fs>,
     config: &Arc<BrokerConfig>,
     clock: &Arc<dyn Clock>,
-    user: UserScramCredentialRecord,
+    user: &str,
+    mechanism: Option<i8>,
+    password: &str,
 ) -> Result<(), StartError> {
     let refused = |reason: &str| Err(StartError::MetadataLog(reason.into()));
-    if !(1..=MAX_STRING_LEN).contains(&user.name.len()) {
+    if !(1..=MAX_STRING_LEN).contains(&user.len()) {
         return refused("the name of the user is empty or too long");
     }
     if VoterState::read(&**fs, &config.metadata_log_dir().join(METADATA_DIR))?.is_some() {
@@ -37,7 +40,9 @@ pub(crate) fn add_user_to_stopped(
         embedded_controller::open(fs, config, clock, &dirs, dirs.identity().clone())?;
     let has_scram = controller.image().features.metadata_version() >= MetadataVersion::IBP_3_5_IV2;
     if has_scram {
-        controller.append(&[user.into()])?;
+        let credentials =
+            credential::with_new_password(&controller.image().scram, user, mechanism, password);
+        controller.append(&Vec::from_iter(credentials.into_iter().map(Into::into)))?;
     }
     let (log, _) = controller.into_parts();
     log.close().map_err(embedded_controller::failed)?;

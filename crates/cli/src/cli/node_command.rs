@@ -7,8 +7,8 @@ use clap::Args;
 use ottla_protocol::ids::BrokerId;
 
 use super::exit::Exit;
-use crate::config::{BrokerConfig, Endpoint};
-use crate::metadata::record::{MetadataVersion, UserScramCredentialRecord};
+use crate::config::{BrokerConfig, Endpoint, Password};
+use crate::metadata::record::MetadataVersion;
 
 /// A command that needs the code of the server.
 #[derive(Debug)]
@@ -25,7 +25,18 @@ pub enum NodeCommand {
         transactions: Option<OpenTransactions>,
     },
     /// Writes a user into the metadata log of a stopped single node. It prints only errors.
-    AddUser(Box<BrokerConfig>, UserScramCredentialRecord),
+    AddUser(Box<BrokerConfig>, NewPassword),
+}
+
+/// The password for a SCRAM user, who may exist.
+#[derive(Debug)]
+pub struct NewPassword {
+    /// The user's name.
+    pub user: String,
+    /// The mechanism that was asked for, as `ScramMechanism.type`.
+    pub mechanism: Option<i8>,
+    /// The password.
+    pub password: Password,
 }
 
 /// What a recovery of the quorum does with the transactions that have not ended.

@@ -4,23 +4,28 @@ use std::io::{Write, stdout};
 use std::path::PathBuf;
 
 use clap::{Subcommand, ValueEnum};
+use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 use ottla_protocol::messages::describe_user_scram_credentials_request::UserName;
 use ottla_protocol::messages::{
-    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
 use serde_json::json;
 
 use super::connect::{self, CommandError, Common};
 use super::exit::Exit;
-use super::node_command::RunOnNode;
+use super::node_command::{NewPassword, RunOnNode};
 use super::password;
 use super::table::Table;
-use crate::client::{Client, check};
-use crate::security::sasl::scram::credential::{SaltedPassword, salted_password};
+use crate::client::{Client, ClientConfig, ClientError, check};
+use crate::config::Password;
+use crate::security::sasl::scram::credential::{
+    MECHANISMS, SaltedPassword, mechanisms_to_set, salted_password,
+};
 
 mod as_node;
 
@@ -32,20 +37,15 @@ pub(super) enum UserCommand {
         #[command(flatten)]
         common: Common,
     },
-    /// Add a user or change a password. Reads the password from the first line of standard input, or prompts on a
-    /// terminal
+    /// Add a user, or change a password and close the user's connections. Reads the password from the first line of
+    /// standard input, or prompts on a terminal
     Add {
         #[command(flatten)]
         common: Common,
-        /// SCRAM mechanism that the user's clients authenticate with
-        #[arg(
-            short,
-            long,
-            value_enum,
-            ignore_case = true,
-            default_value = "SCRAM-SHA-512"
-        )]
-        mechanism: Mechanism,
+        /// SCRAM mechanism that the user's clients authenticate with; SCRAM-SHA-512 for a new user. The password also
+        /// changes for every mechanism that the user already has
+        #[arg(short, long, value_enum, ignore_case = true)]
+        mechanism: Option<Mechanism>,
         /// Use a node's properties file instead of authenticating, for example to create the first user. A single node
         /// must be stopped; a cluster must be running
         #[arg(long, value_name = "FILE", conflicts_with_all = ["bootstrap_server", "command_config"])]
@@ -53,7 +53,7 @@ pub(super) enum UserCommand {
         /// User name
         user: String,
     },
-    /// Remove users. Existing connections stay open
+    /// Remove users, close their connections and revoke their delegation tokens
     Remove {
         #[command(flatten)]
         common: Common,
@@ -93,7 +93,8 @@ pub(super) fn run(command: UserCommand, on_node: RunOnNode) -> Exit {
     match command {
         UserCommand::List { common } => connect::run(&common.connect, async |client| {
             let mut table = Table::new(common.json, &["user", "mechanisms"]);
-            for (user, mechanisms) in credentials(&client, None).await? {
+            for (user, mechanisms) in credentials(client.to_controller(&describe(None), 0).await?)?
+            {
                 let names = mechanisms.into_iter().map(mechanism_name);
                 table.row([user.into(), json!(names.collect::<Vec<_>>())]);
             }
@@ -110,18 +111,26 @@ pub(super) fn run(command: UserCommand, on_node: RunOnNode) -> Exit {
                 Ok(password) => password,
                 Err(error) => return super::exit::fail(Exit::Failure, &error),
             };
+            let added = format!("{}\n", result_line(&user, "added", common.json));
+            let new = NewPassword {
+                user,
+                mechanism: mechanism.map(|it| it as i8),
+                password: Password::new(password),
+            };
             if let Some(file) = node_config {
-                return match as_node::add(file, &user, mechanism, &password, on_node) {
-                    Ok(Exit::Success) => {
-                        super::print(&format!("{}\n", result_line(&user, "added", common.json)))
-                    }
+                return match as_node::add(file, new, on_node) {
+                    Ok(Exit::Success) => super::print(&added),
                     Ok(failure) => failure,
                     Err((exit, reason)) => super::exit::fail(exit, &reason),
                 };
             }
             connect::run(&common.connect, async |client| {
-                let request = upsertion(&user, mechanism, &password);
-                alter(&client, &request, "added", common.json).await
+                let request = describe(Some(std::slice::from_ref(&new.user)));
+                let existing = mechanisms_of_one(client.to_controller(&request, 0).await?)?;
+                for request in upsertions(&new, &existing, client.config()) {
+                    check_all(&client.to_controller(&request, 0).await?)?;
+                }
+                Ok(super::print(&added))
             })
         }
         UserCommand::Remove {
@@ -129,32 +138,68 @@ pub(super) fn run(command: UserCommand, on_node: RunOnNode) -> Exit {
             mechanism,
             users,
         } => connect::run(&common.connect, async |client| {
-            let mut deletions = Vec::new();
-            for (user, codes) in credentials(&client, Some(&users)).await? {
-                let codes = match mechanism {
-                    Some(mechanism) => vec![mechanism as i8],
-                    None => codes,
-                };
-                deletions.extend(codes.into_iter().map(|code| {
-                    ScramCredentialDeletion::default()
-                        .with_name(text(&user))
-                        .with_mechanism(code)
-                }));
-            }
-            let request = AlterUserScramCredentialsRequest::default().with_deletions(deletions);
-            alter(&client, &request, "removed", common.json).await
+            remove(&client, &users, mechanism, common.json).await
         }),
     }
 }
 
-/// The request that gives `user` this password.
-fn upsertion(user: &str, mechanism: Mechanism, password: &str) -> AlterUserScramCredentialsRequest {
-    salted_upsertion(user, mechanism, salted_password(mechanism as i8, password))
+/// Whether `client` logs in with this credential. It has to be changed last, because that closes the connection.
+fn is_own(client: &ClientConfig, user: &str, mechanism: i8) -> bool {
+    let mut login = client.credentials.iter();
+    login.any(|it| it.user == user && it.mechanism.name() == mechanism_name(mechanism))
 }
 
-pub(super) fn salted_upsertion(
+/// The requests that give a user with the `existing` mechanisms its new password. A request can name a user only once.
+fn upsertions(
+    new: &NewPassword,
+    existing: &[i8],
+    client: &ClientConfig,
+) -> Vec<AlterUserScramCredentialsRequest> {
+    let mut codes = mechanisms_to_set(existing, new.mechanism);
+    codes.sort_by_key(|code| is_own(client, &new.user, *code));
+    let request = |code| {
+        salted_upsertion(
+            &new.user,
+            code,
+            salted_password(code, new.password.reveal()),
+        )
+    };
+    codes.into_iter().map(request).collect()
+}
+
+async fn remove(
+    client: &Client,
+    users: &[String],
+    mechanism: Option<Mechanism>,
+    json: bool,
+) -> Result<Exit, CommandError> {
+    let mut found = credentials(client.to_controller(&describe(Some(users)), 0).await?)?;
+    let is_own = |user: &str, code| is_own(client.config(), user, code);
+    found.sort_by_key(|(user, _)| MECHANISMS.into_iter().any(|code| is_own(user, code)));
+    let mut outcome = Ok(Exit::Success);
+    for (user, existing) in found {
+        let mut codes = mechanism.map_or(existing, |it| vec![it as i8]);
+        codes.sort_by_key(|code| is_own(&user, *code));
+        let mut removed = Ok(());
+        for code in codes {
+            let deletion = ScramCredentialDeletion::default()
+                .with_name(text(&user))
+                .with_mechanism(code);
+            let request =
+                AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
+            removed = removed.and(check_all(&client.to_controller(&request, 0).await?));
+        }
+        match removed {
+            Ok(()) => writeln!(stdout(), "{}", result_line(&user, "removed", json))?,
+            Err(error) => outcome = Err(error.into()),
+        }
+    }
+    outcome
+}
+
+fn salted_upsertion(
     user: &str,
-    mechanism: Mechanism,
+    mechanism: i8,
     password: SaltedPassword,
 ) -> AlterUserScramCredentialsRequest {
     let SaltedPassword {
@@ -164,7 +209,7 @@ pub(super) fn salted_upsertion(
     } = password;
     let upsertion = ScramCredentialUpsertion::default()
         .with_name(text(user))
-        .with_mechanism(mechanism as i8)
+        .with_mechanism(mechanism)
         .with_iterations(iterations)
         .with_salt(salt.into())
         .with_salted_password(salted.into());
@@ -178,19 +223,30 @@ fn result_line(user: &str, what: &str, json: bool) -> String {
     }
 }
 
-/// Users with the codes of their mechanisms.
-async fn credentials(
-    client: &Client,
-    users: Option<&[String]>,
-) -> Result<Vec<(String, Vec<i8>)>, CommandError> {
+fn describe(users: Option<&[String]>) -> DescribeUserScramCredentialsRequest {
     let users = users.map(|users| {
         let names = users
             .iter()
             .map(|user| UserName::default().with_name(text(user)));
         names.collect()
     });
-    let request = DescribeUserScramCredentialsRequest::default().with_users(users);
-    let response = client.to_controller(&request, 0).await?;
+    DescribeUserScramCredentialsRequest::default().with_users(users)
+}
+
+/// The mechanisms of the only user that was asked for, who need not exist.
+fn mechanisms_of_one(
+    response: DescribeUserScramCredentialsResponse,
+) -> Result<Vec<i8>, ClientError> {
+    match credentials(response) {
+        Err(error) if error.code() == Some(ResponseError::ResourceNotFound) => Ok(Vec::new()),
+        found => Ok(found?.into_iter().flat_map(|(_, codes)| codes).collect()),
+    }
+}
+
+/// Users with the codes of their mechanisms.
+fn credentials(
+    response: DescribeUserScramCredentialsResponse,
+) -> Result<Vec<(String, Vec<i8>)>, ClientError> {
     check(
         response.error_code,
         response.error_message.as_ref(),
@@ -211,24 +267,21 @@ async fn credentials(
     Ok(found)
 }
 
-pub(super) async fn alter(
+fn check_all(response: &AlterUserScramCredentialsResponse) -> Result<(), ClientError> {
+    response.results.iter().try_for_each(|result| {
+        let user = format!("user {}", &*result.user);
+        check(result.error_code, result.error_message.as_ref(), user)
+    })
+}
+
+/// Sets the credential for one mechanism, as `kafka-configs` does.
+pub(super) async fn set_credential(
     client: &Client,
-    request: &AlterUserScramCredentialsRequest,
-    what: &str,
-    json: bool,
-) -> Result<Exit, CommandError> {
-    let response = client.to_controller(request, 0).await?;
-    let mut outcome = Ok(Exit::Success);
-    for result in response.results {
-        let user = result.user.to_string();
-        match check(
-            result.error_code,
-            result.error_message.as_ref(),
-            format!("user {user}"),
-        ) {
-            Ok(()) => writeln!(stdout(), "{}", result_line(&user, what, json))?,
-            Err(error) => outcome = Err(error.into()),
-        }
-    }
-    outcome
+    user: &str,
+    mechanism: Mechanism,
+    password: SaltedPassword,
+) -> Result<(), CommandError> {
+    let request = salted_upsertion(user, mechanism as i8, password);
+    check_all(&client.to_controller(&request, 0).await?)?;
+    Ok(writeln!(stdout(), "{}", result_line(user, "added", false))?)
 }

@@ -143,6 +143,11 @@ impl Client {
         self.cluster_id.as_deref().unwrap_or_default()
     }
 
+    /// How it connects and logs in.
+    pub fn config(&self) -> &ClientConfig {
+        &self.config
+    }
+
     /// A connection to some broker.
     ///
     /// # Errors

@@ -33,6 +33,7 @@ pub struct MetadataDelta {
     topics: BTreeMap<TopicId, BTreeSet<PartitionIndex>>,
     configs: BTreeSet<ConfigResource>,
     client_quotas: bool,
+    credentials: bool,
 }
 
 impl MetadataDelta {
@@ -44,6 +45,7 @@ impl MetadataDelta {
             topics: BTreeMap::new(),
             configs: BTreeSet::new(),
             client_quotas: false,
+            credentials: false,
         }
     }
 
@@ -73,6 +75,8 @@ impl MetadataDelta {
         let changed = resources.filter(|one| before.configs.get(one) != after.configs.get(one));
         delta.configs = changed.cloned().collect::<BTreeSet<_>>();
         delta.client_quotas = before.client_quotas != after.client_quotas;
+        delta.credentials =
+            before.scram != after.scram || before.delegation_tokens != after.delegation_tokens;
         delta
     }
 
@@ -146,6 +150,11 @@ impl MetadataDelta {
         self.client_quotas
     }
 
+    /// Whether any SCRAM credential or delegation token changed.
+    pub fn credentials_changed(&self) -> bool {
+        self.credentials
+    }
+
     fn track_change(&mut self, record: &MetadataRecord) {
         use MetadataRecord as R;
         match record {
@@ -160,6 +169,10 @@ impl MetadataDelta {
                 });
             }
             R::ClientQuota(_) => self.client_quotas = true,
+            R::UserScramCredential(_)
+            | R::RemoveUserScramCredential(_)
+            | R::DelegationToken(_)
+            | R::RemoveDelegationToken(_) => self.credentials = true,
             _ => {}
         }
     }

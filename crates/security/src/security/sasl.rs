@@ -15,6 +15,7 @@ use crate::config::SaslMechanism;
 use crate::security::Principal;
 pub use error::AuthenticationError;
 use login_error::LoginError;
+pub use revocable::Revocable;
 pub use server_authenticator::SaslServerAuthenticator;
 
 #[doc(hidden)]
@@ -29,6 +30,7 @@ pub mod http_login;
 pub mod login_error;
 pub mod oauthbearer;
 pub mod plain;
+mod revocable;
 pub mod scram;
 mod server_authenticator;
 #[doc(hidden)]
@@ -45,6 +47,8 @@ pub struct Session<M = SaslMechanism> {
     pub mechanism: M,
     /// When the client must have re-authenticated; `None` for never.
     pub lifetime: Option<Duration>,
+    /// The session ends when this is revoked.
+    pub credential: Option<Revocable>,
 }
 
 /// What to do after a frame.
@@ -90,6 +94,7 @@ pub(super) struct Authenticated {
     principal: Principal,
     /// How long the client's credential remains valid; `None` for ever.
     lifetime: Option<Duration>,
+    credential: Option<Revocable>,
 }
 
 impl Authenticated {
@@ -98,6 +103,7 @@ impl Authenticated {
         Self {
             principal: Principal::user(name),
             lifetime: None,
+            credential: None,
         }
     }
 
@@ -107,6 +113,7 @@ impl Authenticated {
         Self {
             principal: Principal::user(name),
             lifetime: Some(Duration::from_millis(left.unwrap_or(0))),
+            credential: None,
         }
     }
 }

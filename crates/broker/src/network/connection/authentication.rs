@@ -114,6 +114,8 @@ impl Connection {
                     .authorizer
                     .with_groups_in_force(&session.principal);
                 self.context.principal = principal.map_err(LoginError::from)?;
+                (self.network.slots.revocations)
+                    .logged_in(&self.handle, session.credential.clone());
                 let expires = session.lifetime.map(|lifetime| Instant::now() + lifetime);
                 self.session = Some(OpenSession {
                     session,
@@ -246,6 +248,15 @@ impl Connection {
         }
     }
 
+    /// Fails if the client's credential may have been revoked. An eviction alone would wait until the client pauses.
+    #[inline]
+    pub(super) fn check_credential(&self) -> Result<(), Closed> {
+        match (&self.session, self.handle.eviction()) {
+            (Some(open), Some(reason)) if open.session.credential.is_some() => Err(reason.into()),
+            _ => Ok(()),
+        }
+    }
+
     /// Fails if other groups of the client count now than at its login. It then connects again.
     fn check_groups(&mut self) -> Result<(), Closed> {
         let is_affected = |open: &&mut OpenSession| {
@@ -286,6 +297,7 @@ impl Connection {
     /// As in Apache Kafka, SaslHandshake is an ordinary request, whose response is an error, when the session does not
     /// expire or was renewed a moment ago.
     pub(super) async fn within_session(&mut self, frame: Frame) -> Result<Option<Frame>, Closed> {
+        self.check_credential()?;
         self.check_groups()?;
         let Some(OpenSession {
             renewed,

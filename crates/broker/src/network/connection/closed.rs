@@ -130,6 +130,7 @@ impl Closed {
             | Self::SteppedAside
             | Self::Fault
             | Self::GroupsChanged
+            | Self::Evicted(Eviction::Revoked)
             | Self::Send(_) => None,
             Self::Frame(FrameError::Io(_) | FrameError::Truncated { .. }) => None,
             Self::Frame(FrameError::Foreign(_)) | Self::ZooKeeper => Some("foreign_protocol"),

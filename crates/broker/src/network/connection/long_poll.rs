@@ -53,7 +53,7 @@ impl LongPolls {
     }
 }
 
-const fn is_fetch(key: i16) -> bool {
+pub(super) const fn is_fetch(key: i16) -> bool {
     key == ApiKey::Fetch as i16 || key == ApiKey::ShareFetch as i16
 }
 

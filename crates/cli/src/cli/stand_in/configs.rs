@@ -57,8 +57,7 @@ pub(super) fn run(arguments: &[OsString]) -> Result<Exit, String> {
     args.servers.run(async |client| {
         for (mechanism, password, iterations) in passwords {
             let salted = salt_with(mechanism as i8, password, iterations);
-            let request = user::salted_upsertion(name, mechanism, salted);
-            user::alter(&client, &request, "added", false).await?;
+            user::set_credential(&client, name, mechanism, salted).await?;
         }
         Ok(Exit::Success)
     })

@@ -6,31 +6,24 @@
 use std::path::PathBuf;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::messages::{
-    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
-};
+use ottla_protocol::kafka_protocol::protocol::Request;
+use ottla_protocol::messages::AlterUserScramCredentialsResponse;
 use ottla_storage::meta_properties;
 
-use super::{Mechanism, upsertion};
+use super::{check_all, describe, mechanisms_of_one, upsertions};
 use crate::cli::connect::notice;
 use crate::cli::exit::Exit;
-use crate::cli::node_command::{ConfigArgs, NodeCommand, RunOnNode};
+use crate::cli::node_command::{ConfigArgs, NewPassword, NodeCommand, RunOnNode};
 use crate::cli::{data_owner, load};
-use crate::client::{ClientConfig, ClientError, Connection, PATIENCE, Retry, check, still_trying};
-use crate::config::{BrokerConfig, SaslMechanism};
-use crate::security::sasl::scram::credential;
+use crate::client::{ClientConfig, Connection, PATIENCE, Retry, still_trying};
+use crate::config::BrokerConfig;
+use crate::security::sasl::scram::credential::MECHANISMS;
 
 /// The exit code and the reason.
 type Failure = (Exit, String);
 
-/// Adds `user`, or changes its password. The node has the properties `file`, and the variables of this process.
-pub(super) fn add(
-    file: PathBuf,
-    user: &str,
-    mechanism: Mechanism,
-    password: &str,
-    on_node: RunOnNode,
-) -> Result<Exit, Failure> {
+/// Adds a user, or changes its password. The node has the properties `file`, and the variables of this process.
+pub(super) fn add(file: PathBuf, new: NewPassword, on_node: RunOnNode) -> Result<Exit, Failure> {
     let args = ConfigArgs {
         config: Some(file),
         ..ConfigArgs::default()
@@ -38,7 +31,7 @@ pub(super) fn add(
     let config = load::from_args(&args).and_then(|it| it.config.map_err(|error| error.to_string()));
     let config = config.map_err(|reason| (Exit::Config, reason))?;
     if config.is_single_node() {
-        return write(config, user, mechanism, password, on_node);
+        return write(config, new, on_node);
     }
     let client = ClientConfig::for_controllers(&config)
         .map_err(|error| (Exit::Config, error.to_string()))?;
@@ -46,19 +39,12 @@ pub(super) fn add(
         .enable_all()
         .build();
     let runtime = runtime.map_err(|error| (Exit::Failure, error.to_string()))?;
-    let request = upsertion(user, mechanism, password);
-    let asked = still_trying::telling(notice, || runtime.block_on(ask(&client, &request)));
+    let asked = still_trying::telling(notice, || runtime.block_on(send(&client, &new)));
     asked.map_err(|reason| (Exit::Failure, reason))?;
     Ok(Exit::Success)
 }
 
-fn write(
-    config: BrokerConfig,
-    user: &str,
-    mechanism: Mechanism,
-    password: &str,
-    on_node: RunOnNode,
-) -> Result<Exit, Failure> {
+fn write(config: BrokerConfig, new: NewPassword, on_node: RunOnNode) -> Result<Exit, Failure> {
     let dir = config.metadata_log_dir();
     data_owner::check(&dir)?;
     // A mistaken path must not become a new cluster.
@@ -69,19 +55,30 @@ fn write(
         );
         return Err((Exit::Failure, reason));
     }
-    let mechanism = match mechanism {
-        Mechanism::ScramSha256 => SaslMechanism::ScramSha256,
-        Mechanism::ScramSha512 => SaslMechanism::ScramSha512,
-    };
-    let user = credential::of_user(mechanism, user, password);
-    Ok(on_node(NodeCommand::AddUser(Box::new(config), user)))
+    Ok(on_node(NodeCommand::AddUser(Box::new(config), new)))
 }
 
-/// Sends `request` to one controller after the other, until the active one answers or the time is over.
-async fn ask(
+async fn send(client: &ClientConfig, new: &NewPassword) -> Result<(), String> {
+    let request = describe(Some(std::slice::from_ref(&new.user)));
+    let described = ask(client, &request, |_| true).await?;
+    // If the controllers do not tell, no old password may be left.
+    let existing = mechanisms_of_one(described).unwrap_or_else(|_| MECHANISMS.to_vec());
+    let is_active = |response: &AlterUserScramCredentialsResponse| {
+        let mut results = response.results.iter();
+        results.any(|it| it.error_code != ResponseError::NotController.code())
+    };
+    for request in upsertions(new, &existing, client) {
+        check_all(&ask(client, &request, is_active).await?).map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+/// Sends `request` to one controller after the other, until an answer counts or the time is over.
+async fn ask<R: Request<Response: Send + 'static>>(
     client: &ClientConfig,
-    request: &AlterUserScramCredentialsRequest,
-) -> Result<(), String> {
+    request: &R,
+    counts: impl Fn(&R::Response) -> bool,
+) -> Result<R::Response, String> {
     let mut retry = Retry::within(PATIENCE);
     loop {
         let mut reasons = Vec::new();
@@ -92,13 +89,8 @@ async fn ask(
                     .call(request, 0)
                     .await
             };
-            let answer: Result<AlterUserScramCredentialsResponse, ClientError> = call.await;
-            match answer.map(|response| response.results.into_iter().next()) {
-                Ok(Some(result)) if result.error_code != ResponseError::NotController.code() => {
-                    let subject = format!("user {}", &*result.user);
-                    let checked = check(result.error_code, result.error_message.as_ref(), subject);
-                    return checked.map_err(|error| error.to_string());
-                }
+            match call.await {
+                Ok(response) if counts(&response) => return Ok(response),
                 Ok(_) => reasons.push(format!("{controller} is not the active controller")),
                 Err(error) => reasons.push(error.to_string()),
             }

@@ -2,8 +2,10 @@
 //!
 //! Each user has its own result. If a user occurs twice, all of its changes are rejected. Clients send a salted
 //! password; only the keys of RFC 5802 are stored, from which it cannot be recovered.
+//!
+//! Unlike in Apache Kafka, a user that loses its last credential also loses its delegation tokens.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hmac::digest::Digest;
 use hmac::{Hmac, KeyInit, Mac};
@@ -16,11 +18,13 @@ use ottla_protocol::messages::{
 };
 use sha2::{Sha256, Sha512};
 
-use super::{ApiError, Controller, Decision, MAX_TEXT_LEN, check_record_count};
+use super::{
+    ApiError, Controller, Decision, MAX_RECORDS_PER_REQUEST, MAX_TEXT_LEN, check_record_count,
+};
 use crate::computation::in_order::InOrder;
 use crate::metadata::record::{
-    MetadataRecord, MetadataVersion, RemoveUserScramCredentialRecord, Secret,
-    UserScramCredentialRecord,
+    MetadataRecord, MetadataVersion, RemoveDelegationTokenRecord, RemoveUserScramCredentialRecord,
+    Secret, UserScramCredentialRecord,
 };
 
 /// `ScramMechanism.SCRAM_SHA_256`.
@@ -59,11 +63,38 @@ impl Controller<'_> {
                 .iter()
                 .map(|(user, result)| (*user, result.as_ref().err())),
         );
-        let records: Vec<_> = users.into_values().filter_map(Result::ok).collect();
+        let mut records: Vec<_> = users.into_values().filter_map(Result::ok).collect();
+        // No number of tokens may keep a user from being removed.
+        let room = MAX_RECORDS_PER_REQUEST.saturating_sub(records.len());
+        records.extend(
+            self.tokens_of_removed_users(&records)
+                .into_iter()
+                .take(room),
+        );
         match check_record_count(records.len()) {
             Ok(()) => Decision { records, response },
             Err(error) => Decision::without_records(failed_credentials(request, &error)),
         }
+    }
+
+    /// The removals of the tokens that the users whom `changes` remove own or have requested.
+    fn tokens_of_removed_users(&self, changes: &[MetadataRecord]) -> Vec<MetadataRecord> {
+        let removed = BTreeSet::from_iter(changes.iter().filter_map(|change| {
+            let MetadataRecord::RemoveUserScramCredential(deleted) = change else {
+                return None;
+            };
+            let mut others = [SCRAM_SHA_256, SCRAM_SHA_512]
+                .into_iter()
+                .filter(|it| *it != deleted.mechanism);
+            let is_last = others.all(|other| self.image.scram.get(other, &deleted.name).is_none());
+            is_last.then(|| format!("User:{}", deleted.name))
+        }));
+        let tokens = self.image.delegation_tokens.iter().map(|it| it.record());
+        let tokens =
+            tokens.filter(|it| removed.contains(&it.owner) || removed.contains(&it.requester));
+        let ids = tokens.map(|it| it.token_id.clone());
+        ids.map(|token_id| RemoveDelegationTokenRecord { token_id }.into())
+            .collect()
     }
 
     fn deletion(&self, user: &str, mechanism: i8) -> Result<MetadataRecord, ApiError> {

@@ -333,6 +333,7 @@ impl<'a> Authenticator<'a> {
         let Some(Authenticated {
             principal,
             lifetime,
+            credential,
         }) = client
         else {
             self.exchange = Some(exchange);
@@ -346,6 +347,7 @@ impl<'a> Authenticator<'a> {
             principal,
             mechanism: exchange.mechanism,
             lifetime: lifetime.into_iter().chain(exchange.max_reauth).min(),
+            credential,
         };
         Ok((token, Some(session)))
     }
@@ -381,6 +383,7 @@ async fn over_plain(
     Ok(Authenticated {
         principal: validator.plain(message.user, message.password, now).await?,
         lifetime: None,
+        credential: None,
     })
 }
 

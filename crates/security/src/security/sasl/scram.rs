@@ -23,7 +23,7 @@ use subtle::ConstantTimeEq;
 use uuid::Uuid;
 
 use super::error::shown;
-use super::{Authenticated, AuthenticationError, Evaluated};
+use super::{Authenticated, AuthenticationError, Evaluated, Revocable};
 use crate::config::SaslMechanism;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::record::UserScramCredentialRecord;
@@ -227,11 +227,19 @@ impl ScramSaslServer {
         }
         let token = format!("v={}", STANDARD.encode(answer)).into_bytes();
         let client = match account {
-            Account::User => Authenticated::user(&user),
+            Account::User => Authenticated {
+                credential: Some(Revocable::Password {
+                    user: user.clone(),
+                    mechanism: self.hash.code(),
+                    stored_key: credential.stored_key,
+                }),
+                ..Authenticated::user(&user)
+            },
             Account::TokenOwner { name, expires } => {
                 let owner = Authenticated::until(&name, expires, now);
                 Authenticated {
                     principal: owner.principal.with_delegation_token(),
+                    credential: Some(Revocable::Token { id: user, expires }),
                     ..owner
                 }
             }

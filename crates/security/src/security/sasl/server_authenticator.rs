@@ -77,6 +77,7 @@ impl<M> Session<M> {
             principal: self.principal,
             mechanism,
             lifetime: self.lifetime,
+            credential: self.credential,
         }
     }
 }

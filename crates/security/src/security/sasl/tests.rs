@@ -131,6 +131,7 @@ fn clients_are_told_what_apache_kafka_tells_them() {
         principal: Principal::user("alice"),
         mechanism: SaslMechanism::Plain,
         lifetime: None,
+        credential: None,
     };
     let changed = "Cannot change principals during re-authentication from User.alice: User.bob";
     assert_eq!(
@@ -146,6 +147,7 @@ fn other_mechanisms_are_refused_with_the_enabled_ones() {
         principal: Principal::user("alice"),
         mechanism: SaslMechanism::ScramSha256,
         lifetime: None,
+        credential: None,
     };
     let all = &["PLAIN", "SCRAM-SHA-256"][..];
     for (previous, mechanism, enabled) in [

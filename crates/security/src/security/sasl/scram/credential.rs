@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::hash::ScramHash;
 use crate::config::{BrokerConfig, SaslMechanism};
+use crate::metadata::image::ScramImage;
 use crate::metadata::record::UserScramCredentialRecord;
 
 /// Number of iterations unless another one is given.
@@ -113,6 +114,35 @@ pub fn of_user(mechanism: SaslMechanism, name: &str, password: &str) -> UserScra
     of_password(hash, name, password)
 }
 
+/// The codes of the mechanisms, `ScramMechanism.type`.
+pub const MECHANISMS: [i8; 2] = [1, 2];
+
+/// The mechanisms that get a user's new password: all that it has, so that the old one stops working, and the one that
+/// was asked for. A new user gets SCRAM-SHA-512 by default.
+pub fn mechanisms_to_set(existing: &[i8], asked: Option<i8>) -> Vec<i8> {
+    let default = existing.is_empty().then_some(ScramHash::Sha512.code());
+    let is_set = |code: &i8| existing.contains(code) || asked.or(default) == Some(*code);
+    MECHANISMS.into_iter().filter(is_set).collect()
+}
+
+/// The credentials that give the user `name` a new password, for [`mechanisms_to_set`].
+pub fn with_new_password(
+    users: &ScramImage,
+    name: &str,
+    asked: Option<i8>,
+    password: &str,
+) -> Vec<UserScramCredentialRecord> {
+    let existing = MECHANISMS
+        .into_iter()
+        .filter(|it| users.get(*it, name).is_some());
+    let wanted = mechanisms_to_set(&Vec::from_iter(existing), asked);
+    let hashes = [ScramHash::Sha256, ScramHash::Sha512].into_iter();
+    let hashes = hashes.filter(|hash| wanted.contains(&hash.code()));
+    hashes
+        .map(|hash| of_password(hash, name, password))
+        .collect()
+}
+
 /// A password as AlterUserScramCredentials sends it (`UserScramCredentialUpsertion`).
 pub struct SaltedPassword {
     /// The salt.
@@ -202,6 +232,19 @@ mod tests {
         let other = parse("SCRAM-SHA-512=[name=\"a,b\",password=\"x,y\",iterations=8192]").unwrap();
         assert_eq!((other.name.as_str(), other.iterations), ("a,b", 8192));
         assert_eq!((other.salt.0.len(), other.stored_key.0.len()), (25, 64));
+    }
+
+    #[test]
+    fn a_new_password_replaces_all_credentials_of_its_user() {
+        for (existing, asked, expected) in [
+            (&[][..], None, &[2][..]),
+            (&[], Some(1), &[1]),
+            (&[1], None, &[1]),
+            (&[1], Some(2), &[1, 2]),
+            (&[1, 2], None, &[1, 2]),
+        ] {
+            assert_eq!(mechanisms_to_set(existing, asked), expected);
+        }
     }
 
     #[test]
