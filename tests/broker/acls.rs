@@ -1,5 +1,6 @@
 //! ACLs are in force at once, survive a restart, and bind everybody but super users.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
@@ -11,7 +12,7 @@ use ottla_protocol::messages::{
 };
 use ottla_tests::TestBroker;
 use ottla_tests::client::Client;
-use ottla_tests::node::Node;
+use ottla_tests::node::{Node, eventually};
 use tokio::time::Instant;
 
 const AUTHORIZER: (&str, &str) = (
@@ -176,4 +177,101 @@ async fn a_group_with_a_hidden_topic_keeps_no_other_from_being_described() {
     assert!(!output.status.success());
     assert!(String::from_utf8_lossy(&output.stdout).contains("open"));
     assert!(String::from_utf8_lossy(&output.stderr).contains("group closed"));
+}
+
+/// A running node on which the commands of these tests may do everything.
+fn administered(more: &[&str]) -> Node {
+    let authorizer = format!("{}={}", AUTHORIZER.0, AUTHORIZER.1);
+    let node = Node::new(env!("CARGO_BIN_EXE_ottla-under-test"), 1);
+    let node = node
+        .with(&[&authorizer, "super.users=User:ANONYMOUS"])
+        .with(more)
+        .started();
+    node.ready();
+    node
+}
+
+fn listed(node: &Node) -> BTreeSet<String> {
+    let lines = node.ask("acl list --json", "").expect("the ACLs");
+    lines.lines().map(str::to_owned).collect()
+}
+
+#[test]
+fn a_command_changes_exactly_the_acls_that_it_names() {
+    let node = administered(&[]);
+    let change = |line: String| {
+        let printed = node.ask(&format!("acl {line} --json"), "").expect(&line);
+        BTreeSet::from_iter(printed.lines().map(str::to_owned))
+    };
+    let rules = [
+        "--principal bob --operation describe --topic t",
+        "--principal bob --operation describe --topic t --host 10.0.0.1",
+        "--principal bob --operation describe --topic t --prefix",
+        "--principal bob --operation all --topic t",
+        "--principal * --operation describe --topic t",
+        "--principal bob --operation describe --topic *",
+        "--principal bob --operation describe --group t --cluster --prefix",
+        "--principal bob --operation describe --topic kafka-cluster",
+        "--principal bob --operation describe --topic kafka-cluster --prefix",
+    ];
+    let rules = Vec::from_iter(
+        rules
+            .iter()
+            .flat_map(|rule| ["", " --deny"].map(|it| format!("{rule}{it}"))),
+    );
+    let added = Vec::from_iter(rules.iter().map(|rule| change(format!("add {rule}"))));
+    let all = listed(&node);
+    assert_eq!(all.len(), added.iter().map(BTreeSet::len).sum::<usize>());
+    for (rule, own) in rules.iter().zip(&added) {
+        assert_eq!(change(format!("remove {rule}")), *own, "{rule}");
+        assert_eq!(listed(&node), &all - own, "{rule}");
+        change(format!("add {rule}"));
+    }
+    let removed = change("remove --principal bob".to_owned());
+    assert!(removed.iter().all(|acl| acl.contains("\"allow\"")));
+    assert_eq!(removed.len(), 9);
+}
+
+#[test]
+fn a_denial_that_matches_nothing_needs_force_and_is_reported() {
+    let node = administered(&[]);
+    for slip in [
+        "--principal bob --operation read --topic good --topic pay-*",
+        "--principal user:bob --operation read --topic t",
+        "--principal bob --operation read --topic t --host localhost",
+        "--principal bob --operation read --group * --prefix",
+        "--principal bob --operation write --group g",
+        "--principal bob --operation create-tokens --user User:*",
+    ] {
+        let error = node
+            .ask(&format!("acl add --deny {slip}"), "")
+            .expect_err(slip);
+        assert!(error.contains("--force"), "{error}");
+    }
+    assert!(listed(&node).is_empty());
+    let is_reported = || {
+        let status = node.ask("cluster status", "").unwrap_or_else(|it| it);
+        status.contains("a deny ACL cannot match")
+    };
+    let usual = "acl add --deny --principal Group:a --operation read,write --topic t --group g";
+    node.ask(usual, "").expect(usual);
+    assert!(!is_reported());
+    let forced = "acl add --deny --force --principal bob --operation read --topic pay-*";
+    node.ask(forced, "").expect(forced);
+    eventually(|| is_reported().then_some(()).ok_or("no warning".to_owned()));
+}
+
+#[test]
+fn a_mirror_of_a_source_with_acls_needs_a_decision_about_them() {
+    let source = administered(&[]);
+    source.ask("topic create t", "").expect("a topic");
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("old.properties");
+    std::fs::write(&file, format!("bootstrap.servers={}", source.address)).expect("the file");
+    let mirror = administered(&[&format!("ottla.mirror.old.config={}", file.display())]);
+    let error = mirror.ask("mirror start old", "").expect_err("a refusal");
+    assert!(error.contains("--without-acls"), "{error}");
+    assert_eq!(mirror.ask("topic list --json", "").as_deref(), Ok(""));
+    let started = mirror.ask("mirror start old --without-acls", "");
+    assert!(started.expect("a mirror").contains("created"));
 }

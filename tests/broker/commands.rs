@@ -709,8 +709,7 @@ async fn a_transaction_that_the_user_cannot_see_is_not_taken_for_a_hanging_one()
                 .fails(line, 1, "Describe on all transactional ids")
                 .await;
         }
-        let filter = acl.replace("--deny ", "");
-        shell.ok(&format!("ottla acl remove {filter}")).await;
+        shell.ok(&format!("ottla acl remove {acl}")).await;
     }
     shell.fails(&abort, 1, "no hanging transaction").await;
     assert_eq!(producer.end(true).await, 0);

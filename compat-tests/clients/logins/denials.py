@@ -1,4 +1,4 @@
-"""A denial for a group holds, or the status warns, however a client logs in and however its provider delivers the groups."""
+"""A denial for a group holds, however a client logs in and however its provider delivers the groups."""
 
 import base64
 import contextlib
@@ -30,7 +30,6 @@ SUITE = Apart("group-denials", "three nodes")
 Login = contextlib.AbstractContextManager[wire.Connection]
 ALLOWED, DENIED = "allowed", "denied"
 POLICY, REQUIRED = "ottla.authorizer.unknown.groups", f"{CLAIM}.required"
-WARNING = "clients whose groups are unknown pass"
 NOT_LEADER = 6
 PASSWORD = "bob-secret"
 
@@ -116,8 +115,8 @@ def token_of_bob(site: Site, claims: Claims) -> str:
 
 
 @SUITE.case
-def each_login_without_groups_is_denied_or_reported(context: Context) -> None:
-    """The three nodes have the three policies. Only the first one, which has the default, warns."""
+def each_login_without_groups_is_denied(context: Context) -> None:
+    """The first node has the default, and the last one exempts such clients."""
     site, kdc, authority = Site(context), Kdc(context), certificates.Authority(context.temp(), "ca")
     service, keytab, prefix = f"kafka/localhost@{HOME}", context.temp() / "kafka.keytab", f"listener.name.{LISTENER.lower()}."
     kdc.add(service, keytab)
@@ -135,9 +134,9 @@ def each_login_without_groups_is_denied_or_reported(context: Context) -> None:
         node.properties |= policy
         node.launcher = ("env", *(f"{name}={value}" for name, value in kdc.variables.items()))
         serve_http(node)
-    warns, denies, allows = voters.start().nodes.values()
-    ottla(warns, "user", "add", "bob", "--mechanism", "SCRAM-SHA-256", text=PASSWORD)
-    ottla(warns, "user", "add", "bob", "--mechanism", "SCRAM-SHA-512", text=PASSWORD)
+    default, denies, allows = voters.start().nodes.values()
+    ottla(default, "user", "add", "bob", "--mechanism", "SCRAM-SHA-256", text=PASSWORD)
+    ottla(default, "user", "add", "bob", "--mechanism", "SCRAM-SHA-512", text=PASSWORD)
     close_payroll(voters, "contractors")
     tls = ssl.create_default_context(cafile=authority.certificate)
     tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
@@ -150,42 +149,27 @@ def each_login_without_groups_is_denied_or_reported(context: Context) -> None:
         "GSSAPI": lambda node: Initiator(tickets, service).login(address(node, LISTENER)),
         "mTLS": lambda node: with_tls(address(node, "SSL"), tls),
         "no claim": lambda node: with_token(address(node, LISTENER), without_claim)}
-
-    def end_warning(number: int) -> None:
-        """Any change of the ACLs does that."""
-        ottla(warns, "acl", "add", "--principal", "nobody", "--operation", "read", "--topic", f"topic-{number}")
-        assert_eventually(lambda: WARNING not in problems(warns), "the end of the warning")
-
-    for number, (name, login) in enumerate(logins.items()):
-        end_warning(number)
-        assert [payroll_for(login(node)) for node in (denies, allows)] == [DENIED, ALLOWED], name
-        with login(denies) as connection:
+    for name, login in logins.items():
+        assert [payroll_for(login(node)) for node in (default, denies, allows)] == [DENIED, DENIED, ALLOWED], name
+        with login(default) as connection:
             assert [site.may_create(connection, prefix) for prefix in ("open", "payroll")] == [True, False], name
-        assert WARNING not in problems(warns), name
-        assert payroll_for(login(warns)) == ALLOWED, name
-        assert_eventually(lambda: WARNING in problems(denies), f"the warning for {name}")
-    for number, header in enumerate((basic("bob", PASSWORD), f"Bearer {without_claim}"), len(logins)):
-        end_warning(number)
-        assert over_http(denies, header) == [DENIED, DENIED]
-        assert over_http(warns, header)[0] == ALLOWED
-        assert_eventually(lambda: WARNING in problems(warns), "the warning for HTTP")
-    assert 'user="bob"' in warns.log.read_text()
-    for node in (warns, denies, allows):
+    for header in (basic("bob", PASSWORD), f"Bearer {without_claim}"):
+        assert over_http(default, header) == [DENIED, DENIED]
+        assert over_http(allows, header)[0] == ALLOWED
+    for node in (default, denies, allows):
         with site.login(node, "alice") as connection:
             assert may_read(connection, "payroll") and site.may_create(connection, "payroll"), "an empty claim is not a missing one"
 
 
 @SUITE.case
-def a_client_without_a_login_is_denied_or_reported(context: Context) -> None:
+def a_client_without_a_login_is_denied(context: Context) -> None:
     """At two further brokers, which have no listener for tokens, ANONYMOUS is no super user."""
     voters = three_nodes(context, [LISTENER], Site(context).with_groups, short_sessions=False).start()
     close_payroll(voters, "contractors")
     ottla(voters.nodes[1], "acl", "add", "--principal", "ANONYMOUS", "--operation", "all", "--cluster")
-    for number, policy, expected in ((4, "deny", DENIED), (5, "warn", ALLOWED)):
-        assert WARNING not in problems(voters.nodes[1])
-        broker = voters.broker(number, AUTHORIZER | {"super.users": "User:admin", POLICY: policy}).start()
+    for number, policy, expected in ((4, {}, DENIED), (5, {POLICY: "allow"}, ALLOWED)):
+        broker = voters.broker(number, AUTHORIZER | {"super.users": "User:admin"} | policy).start()
         assert payroll_for(wire.Connection(broker.bootstrap, 60)) == expected
-    assert_eventually(lambda: WARNING in problems(voters.nodes[1]), "the warning")
 
 
 @SUITE.case
@@ -292,19 +276,21 @@ def each_form_of_the_claim_is_denied_or_refused(context: Context) -> None:
         "listener.name.unsigned.oauthbearer.sasl.server.callback.handler.class":
             f"{strimzi.MODULES}.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler"}, short_sessions=False)
     voters.nodes[1].properties[REQUIRED] = "true"
-    voters.nodes[2].properties[POLICY] = "deny"
     close_payroll(voters.start(), "contractors", "4711", "/ext", "cn=temps,ou=groups")
     for claims, expected in FORMS:
         token = token_of_bob(site, claims)
         nested = token_of_bob(site, {"realm": claims} if claims.keys() <= {"groups"} else {"_claim_names": {"realm": "src1"}} if expected else {})
         unnamed = token_of_bob(site, {"preferred_username": None})
         without_signature = f"{unsigned({'alg': 'none'}, provider.claims('bob') | claims)}."
-        provider.user_info[unnamed] = claims
+        named_only = token_of_bob(site, {})
+        provider.user_info[unnamed] = provider.user_info[named_only] = claims
         provider.of_clients = claims
         for node, if_unknown in ((voters.nodes[1], REFUSED), (voters.nodes[2], DENIED)):
             logins = {"Kafka's validator": with_token(address(node, LISTENER), token), "nested": with_token(address(node, "NESTED"), nested),
                       "Strimzi's validator": with_token(address(node, "SIGNED"), token), "introspection": with_token(address(node, "ASKED"), token),
-                      "userinfo": with_token(address(node, "USERINFO"), unnamed), "unsigned": with_token(address(node, "UNSIGNED"), without_signature),
+                      "userinfo": with_token(address(node, "USERINFO"), unnamed),
+                      "userinfo of a named user": with_token(address(node, "USERINFO"), named_only),
+                      "unsigned": with_token(address(node, "UNSIGNED"), without_signature),
                       "PLAIN with a token": with_password(address(node, "SIGNED"), "bob", f"$accessToken:{token}"),
                       "PLAIN with a secret": with_password(address(node, "SIGNED"), "app", SECRET)}
             found = {name: payroll_for(login) for name, login in logins.items()}
@@ -317,7 +303,7 @@ def each_form_of_the_claim_is_denied_or_refused(context: Context) -> None:
 def a_reauthentication_changes_the_groups_of_a_fetch_session(context: Context) -> None:
     """The session names no topic after its first request."""
     site = Site(context)
-    voters = three_nodes(context, [LISTENER], site.with_groups | {POLICY: "deny"}, short_sessions=False)
+    voters = three_nodes(context, [LISTENER], site.with_groups, short_sessions=False)
     close_payroll(voters.start(), "contractors")
     with wire.Connection(voters.nodes[1].bootstrap) as connection:
         [topic] = connection.call(schema.METADATA, 5, {"topics": [{"name": "payroll"}]})["topics"]

@@ -14,7 +14,7 @@ from harness.voters import Voters
 from harness.waiting import assert_eventually
 
 from . import strimzi
-from .denials import ALLOWED, DENIED, POLICY, REQUIRED, WARNING, close_payroll, payroll_for
+from .denials import ALLOWED, DENIED, POLICY, REQUIRED, close_payroll, payroll_for
 from .keycloak_server import VERSION, Json, Keycloak
 from .nodes import AUTHORIZER, REFUSED, address, ottla, problems, three_nodes, with_password, with_token
 
@@ -92,9 +92,9 @@ class Site:
 def valid_users_get_in_and_denials_hold(context: Context) -> None:
     """With signatures and with introspection; for subgroups, lightweight tokens, and a claim that the client has to ask for."""
     site, everywhere = Site(context), (LISTENER, "SIGNED", "ASKED")
-    _, warns, denies = site.nodes
-    warns.properties[f"listener.name.signed.{REQUIRED}"] = "false"
-    denies.properties |= {f"listener.name.signed.{REQUIRED}": "false", POLICY: "deny"}
+    _, allows, denies = site.nodes
+    allows.properties |= {f"listener.name.signed.{REQUIRED}": "false", POLICY: "allow"}
+    denies.properties[f"listener.name.signed.{REQUIRED}"] = "false"
     site.start()
     for user, expected in (("alice", ALLOWED), ("bob", DENIED), ("dave", DENIED)):
         for client in ("people", "es256"):
@@ -102,11 +102,9 @@ def valid_users_get_in_and_denials_hold(context: Context) -> None:
         lightweight = site.token(user, "lightweight")
         assert [site.verdicts(lightweight, listener) for listener in (LISTENER, "ASKED")] == [{REFUSED}, {expected}], user
         assert site.verdicts(site.token(user, "on-request", scope="microprofile-jwt"), LISTENER) == {REFUSED if user == "alice" else expected}, user
-    assert WARNING not in problems(warns)
     for token in (site.token("bob", "on-request"), site.token("erin")):
         assert site.verdicts(token, LISTENER, "ASKED") == {REFUSED}
         assert [payroll_for(with_token(address(node, "SIGNED"), token)) for node in site.nodes] == [REFUSED, ALLOWED, DENIED]
-    assert_eventually(lambda: WARNING in problems(denies), "the warning")
     for node in site.nodes:
         for listener in ("SIGNED", "ASKED"):
             found = [payroll_for(with_password(address(node, listener), "orders", secret)) for secret in (SECRET, "wrong+")]

@@ -23,11 +23,13 @@ use crate::broker::recent_changes::RecentChanges;
 use crate::broker::recent_connections::ANY_CONNECTION;
 use crate::cluster_health::{Controllers, assess};
 use crate::computation::spawn;
-use crate::config::sasl::external_logins::{GROUPS_CLAIM, GROUPS_CLAIM_REQUIRED, UNKNOWN_GROUPS};
+use crate::config::sasl::external_logins::GROUPS_CLAIM;
 use crate::config::{BrokerConfig, schema_validation};
 use crate::lock::lock;
 use crate::metadata::image::MetadataImage;
+use crate::metadata::image::acls::DENY;
 use crate::metadata::internal_topic;
+use crate::security::authorizer::AclParts;
 use crate::telemetry::events::EventLog;
 use crate::telemetry::events::words::{first_of, shortened};
 use crate::telemetry::problem::{Kind, Problem, Problems, Purpose, Severity, Subject, named};
@@ -56,7 +58,7 @@ impl Collect for Pages {
         };
         found.extend(of_settings(broker.config()));
         found.extend(of_group_acls(&broker));
-        found.extend(of_unknown_groups(&broker));
+        found.extend(of_ineffective_denials(&broker));
         found.extend(of_missing_registry(&broker));
         {
             let samples = self.history.lock();
@@ -340,16 +342,16 @@ fn of_group_acls(broker: &Broker) -> Option<Problem> {
         .then(|| Problem::new(Kind::DoubtfulSetting, Subject::Node, text).with_advice(advice))
 }
 
-fn of_unknown_groups(broker: &Broker) -> Option<Problem> {
-    broker.authorizer.unknown_groups_pass_denials().then(|| {
-        let text = format!(
-            "clients whose groups are unknown pass ACLs that deny groups: they have no token with the claim of {GROUPS_CLAIM}"
-        );
-        let advice = format!(
-            "The log names them. Set {GROUPS_CLAIM_REQUIRED}=true to refuse tokens without the claim. Set {UNKNOWN_GROUPS} to \
-             deny to apply these ACLs to all such clients, or to allow if none of them can be in such a group."
-        );
-        Problem::new(Kind::DoubtfulSetting, Subject::Node, text).with_advice(advice)
+/// It names none of them, because not everybody who sees the status may describe ACLs.
+fn of_ineffective_denials(broker: &Broker) -> Option<Problem> {
+    let image = broker.metadata().image();
+    let mut denials = image.acls.iter().filter(|acl| acl.permission_type == DENY);
+    let has_any = broker.has_authorizer()
+        && denials.any(|acl| AclParts::from(acl).pitfalls().next().is_some());
+    has_any.then(|| {
+        let text = "a deny ACL cannot match what it seems to name, so it denies nothing".to_owned();
+        Problem::new(Kind::DoubtfulSetting, Subject::Cluster, text)
+            .with_advice("`ottla acl list` names it. Add the correct ACL, and remove this one with `ottla acl remove --deny`.")
     })
 }
 
@@ -357,10 +359,6 @@ fn of_settings(config: &BrokerConfig) -> Vec<Problem> {
     let problem = |text, advice: &str| {
         Problem::new(Kind::DoubtfulSetting, Subject::Node, text).with_advice(advice)
     };
-    let claims = config.unverified_claims().into_iter().map(|line| {
-        let advice = "A provider may sign the tokens of other tenants and services with the same keys. Change the setting and restart the broker.";
-        problem(format!("OAUTHBEARER: {line}"), advice)
-    });
     let siblings = config.warning_of_siblings().map(|warning| {
         let advice = "This node may be meant to have others beside it. A client with the addresses of several clusters sees only a part of its records. The log of this start says what to change.";
         problem(warning, advice)
@@ -376,5 +374,5 @@ fn of_settings(config: &BrokerConfig) -> Vec<Problem> {
             let problem = problem(text, advice).with_detail(&finding.message);
             problem.with_severity(Severity::Note)
         });
-    claims.chain(siblings).chain(keys).collect()
+    siblings.into_iter().chain(keys).collect()
 }

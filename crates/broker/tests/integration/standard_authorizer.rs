@@ -104,7 +104,8 @@ fn decisions_are_those_of_standard_authorizer() {
             let name = random_name(&mut random, 4);
             let question = format!("{user}\t{host}\t{}\t2", operation as i8);
             writeln!(commands, "ask\t{question}\t{name}\ntype\t{question}").unwrap();
-            let principal = Principal::user(user);
+            // In Apache Kafka, no client is in a group.
+            let principal = Principal::user(user).with_groups("");
             let subject = Subject {
                 principal: &principal,
                 host: host.parse().unwrap(),

@@ -8,10 +8,14 @@ use ottla_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAcl
 
 use super::connect::{self, CommandError, Common};
 use super::exit::Exit;
+use super::printable::printable;
 use super::table::Table;
 use crate::client::{Client, ClientError, check};
 use crate::computation::in_order::InOrder;
-use crate::security::authorizer::operation_name;
+use crate::config::sasl::external_logins::GROUPS_CLAIM;
+use crate::metadata::image::acls::{GROUP_PREFIX, WILDCARD};
+use crate::security::authorizer::{ResourceType, operation_name};
+pub(super) use pitfalls::has_operation;
 
 mod pitfalls;
 
@@ -65,13 +69,20 @@ pub(super) enum AclCommand {
         /// Deny the operations instead of allowing them
         #[arg(long)]
         deny: bool,
+        /// Add a deny ACL even if it seems to match nothing
+        #[arg(long, requires = "deny")]
+        force: bool,
     },
-    /// Remove the ACLs that exactly match the given resources, optionally filtered by principal, operation or host
+    /// Remove the ACLs that `add` creates with the same flags. Without a resource, principal or operation, remove those
+    /// for any
     Remove {
         #[command(flatten)]
         common: Common,
         #[command(flatten)]
         rule: RuleArgs,
+        /// Remove deny ACLs instead of allow ACLs
+        #[arg(long)]
+        deny: bool,
     },
 }
 
@@ -146,6 +157,10 @@ fn text(text: &str) -> StrBytes {
 impl RuleArgs {
     /// Type and name of each resource.
     fn resources(&self) -> Vec<(i8, String)> {
+        let user = |name: &String| match name.as_str() {
+            WILDCARD => name.clone(),
+            name => principal(name),
+        };
         let names = [
             self.topics.clone(),
             self.groups.clone(),
@@ -155,12 +170,38 @@ impl RuleArgs {
                 .collect(),
             self.transactional_ids.clone(),
             self.delegation_tokens.clone(),
-            self.users.iter().map(|name| principal(name)).collect(),
+            self.users.iter().map(user).collect(),
         ];
         let types = (2..).zip(names);
         let resources =
             types.flat_map(|(kind, names)| names.into_iter().map(move |name| (kind, name)));
         resources.collect()
+    }
+
+    /// The first flag that a whole ACL needs, and that is not given.
+    fn missing(&self) -> Option<&'static str> {
+        let flags = [
+            (self.principals.is_empty(), "--principal"),
+            (self.operations.is_empty(), "--operation"),
+            (
+                self.resources().is_empty(),
+                "a resource such as --topic or --group",
+            ),
+        ];
+        flags
+            .into_iter()
+            .find_map(|(is_missing, flag)| is_missing.then_some(flag))
+    }
+
+    /// What `add` and `remove` change. A whole ACL without a host is the one for the host `*`, as in `kafka-acls`.
+    fn named(&self, deny: bool) -> Vec<DeleteAclsFilter> {
+        let default_host = self.missing().is_none().then(|| text(WILDCARD));
+        let mut filters = self.filters(LITERAL);
+        for filter in &mut filters {
+            filter.permission_type = if deny { DENY } else { ALLOW };
+            filter.host_filter = filter.host_filter.take().or(default_host.clone());
+        }
+        filters
     }
 
     /// Every combination of resource, principal, host and operation. What is not given is `None`, and matches everything.
@@ -177,10 +218,11 @@ impl RuleArgs {
                 for host in options(&self.hosts) {
                     for operation in options(&self.operations) {
                         let (kind, resource) = resource.clone().unzip();
-                        let pattern = match (self.prefix, &resource) {
-                            (true, _) => PREFIXED,
-                            (false, Some(_)) => default_pattern,
-                            (false, None) => ANY,
+                        let pattern = match kind {
+                            Some(kind) if kind == ResourceType::Cluster as i8 => default_pattern,
+                            _ if self.prefix => PREFIXED,
+                            Some(_) => default_pattern,
+                            None => ANY,
                         };
                         filters.push(
                             DeleteAclsFilter::default()
@@ -208,12 +250,19 @@ pub(super) fn run(command: AclCommand) -> Exit {
         AclCommand::List { common, rule } => connect::run(&common.connect, async |client| {
             list(&client, &rule, common.json).await
         }),
-        AclCommand::Add { common, rule, deny } => connect::run(&common.connect, async |client| {
-            add(&client, &rule, if deny { DENY } else { ALLOW }, common.json).await
+        AclCommand::Add {
+            common,
+            rule,
+            deny,
+            force,
+        } => connect::run(&common.connect, async |client| {
+            add(&client, creations(&rule, deny, force)?, common.json).await
         }),
-        AclCommand::Remove { common, rule } => connect::run(&common.connect, async |client| {
-            remove(&client, &rule, common.json).await
-        }),
+        AclCommand::Remove { common, rule, deny } => {
+            connect::run(&common.connect, async |client| {
+                remove(&client, &rule, deny, common.json).await
+            })
+        }
     }
 }
 
@@ -229,6 +278,10 @@ async fn list(client: &Client, rule: &RuleArgs, json: bool) -> Result<Exit, Comm
             .with_operation(filter.operation)
             .with_permission_type(filter.permission_type);
         found.extend(describe(client, &request).await?);
+    }
+    let denials = found.iter().filter(|acl| acl.permission_type == DENY);
+    for pitfall in denials.flat_map(pitfalls::of).distinct() {
+        eprintln!("ottla: warning: a deny ACL has no effect: {pitfall}");
     }
     print(found, json)
 }
@@ -271,42 +324,50 @@ async fn describe(
     Ok(found)
 }
 
-async fn add(
-    client: &Client,
-    rule: &RuleArgs,
-    permission: i8,
-    json: bool,
-) -> Result<Exit, CommandError> {
-    let missing = match rule {
-        rule if rule.principals.is_empty() => Some("--principal"),
-        rule if rule.operations.is_empty() => Some("--operation"),
-        rule if rule.resources().is_empty() => Some("a resource such as --topic or --group"),
-        _ => None,
-    };
-    if let Some(missing) = missing {
+/// The ACLs to add. A denial that matches nothing would leave open what the user takes for closed, so it needs `force`.
+fn creations(rule: &RuleArgs, deny: bool, force: bool) -> Result<Vec<AclCreation>, CommandError> {
+    if let Some(missing) = rule.missing() {
         return Err(CommandError::Config(format!("an ACL needs {missing}")));
     }
-    for pitfall in pitfalls::of(rule) {
+    let acls = Vec::from_iter(rule.named(deny).into_iter().map(|filter| {
+        AclCreation::default()
+            .with_resource_type(filter.resource_type_filter)
+            .with_resource_name(filter.resource_name_filter.unwrap_or_default())
+            .with_resource_pattern_type(filter.pattern_type_filter)
+            .with_principal(filter.principal_filter.unwrap_or_default())
+            .with_host(filter.host_filter.unwrap_or_default())
+            .with_operation(filter.operation)
+            .with_permission_type(filter.permission_type)
+    }));
+    let pitfalls = pitfalls::of_command(&acls);
+    if deny && !force && !pitfalls.is_empty() {
+        return Err(CommandError::Config(format!(
+            "{}. No ACL was added; if this is what you mean, use `ottla acl add --deny --force`",
+            pitfalls.join(". ")
+        )));
+    }
+    for pitfall in pitfalls {
         eprintln!("ottla: warning: {pitfall}");
     }
-    let acls: Vec<_> = rule
-        .filters(LITERAL)
-        .into_iter()
-        .map(|filter| {
-            let is_cluster = filter.resource_name_filter.as_deref() == Some(CLUSTER);
-            AclCreation::default()
-                .with_resource_type(filter.resource_type_filter)
-                .with_resource_name(filter.resource_name_filter.unwrap_or_default())
-                .with_resource_pattern_type(match is_cluster {
-                    true => LITERAL,
-                    false => filter.pattern_type_filter,
-                })
-                .with_principal(filter.principal_filter.unwrap_or_default())
-                .with_host(filter.host_filter.unwrap_or(StrBytes::from_static_str("*")))
-                .with_operation(filter.operation)
-                .with_permission_type(permission)
-        })
-        .collect();
+    for group in rule
+        .principals
+        .iter()
+        .filter(|it| it.starts_with(GROUP_PREFIX))
+    {
+        let effect = if deny {
+            "also denies"
+        } else {
+            "allows nothing to"
+        };
+        eprintln!(
+            "ottla: warning: {} {effect} clients whose groups are unknown, because they have no token with the claim of {GROUPS_CLAIM}",
+            printable(group)
+        );
+    }
+    Ok(acls)
+}
+
+async fn add(client: &Client, acls: Vec<AclCreation>, json: bool) -> Result<Exit, CommandError> {
     let request = CreateAclsRequest::default().with_creations(acls.clone());
     let response = client.to_controller(&request, 3).await?;
     let mut added = Vec::new();
@@ -321,13 +382,18 @@ async fn add(
     print(added, json).and(outcome)
 }
 
-async fn remove(client: &Client, rule: &RuleArgs, json: bool) -> Result<Exit, CommandError> {
+async fn remove(
+    client: &Client,
+    rule: &RuleArgs,
+    deny: bool,
+    json: bool,
+) -> Result<Exit, CommandError> {
     if rule.resources().is_empty() && rule.principals.is_empty() {
         return Err(CommandError::Config(
             "name the resources or principals whose ACLs are to be removed".to_owned(),
         ));
     }
-    let request = DeleteAclsRequest::default().with_filters(rule.filters(LITERAL));
+    let request = DeleteAclsRequest::default().with_filters(rule.named(deny));
     let mut removed = Vec::new();
     for result in client.to_controller(&request, 3).await?.filter_results {
         check(result.error_code, result.error_message.as_ref(), "ACLs")?;
@@ -347,7 +413,7 @@ async fn remove(client: &Client, rule: &RuleArgs, json: bool) -> Result<Exit, Co
     }
     if removed.is_empty() {
         return Err(CommandError::Failed(
-            "there is no such ACL; `ottla acl list` shows them".to_owned(),
+            "there is no such ACL; `ottla acl list` shows them. A deny ACL needs --deny, and one for a single host --host".to_owned(),
         ));
     }
     print(removed, json)

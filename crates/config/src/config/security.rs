@@ -10,7 +10,7 @@ config_keys! {
     pub struct SecuritySettings, keys KEYS {
         /// Java class that authorizes requests. If the value is empty, every client has full access.
         authorizer_class_name: String, "authorizer.class.name" = "", ReadOnly, Any, BuiltIn("org.apache.kafka.metadata.authorizer.StandardAuthorizer");
-        /// Semicolon-separated principals with full access, as `User:name`.
+        /// Semicolon-separated principals with full access, as `User:name`. Requires authorizer.class.name.
         super_users: Option<String>, "super.users" = null, ReadOnly, Principals, Applied;
         /// Whether every client may access a resource that has no ACLs.
         allow_everyone_if_no_acl_found: bool, "allow.everyone.if.no.acl.found" = false, ReadOnly, Any, Applied;
@@ -29,9 +29,9 @@ config_keys! {
     }
     without_field {
         /// How a group Deny ACL treats clients whose groups are unknown because they have no token with the
-        /// `ottla.oauth.groups.claim` claim. `deny` applies the ACL to them and `allow` does not. `warn` does not apply
-        /// it either, but reports such clients in the cluster status. The ACL always applies to delegation tokens.
-        String "ottla.authorizer.unknown.groups" = "warn", ReadOnly, OneOf(&["warn", "deny", "allow"]), Applied;
+        /// `ottla.oauth.groups.claim` claim. `deny` applies the ACL to them and `allow` does not. The ACL always applies
+        /// to delegation tokens.
+        String "ottla.authorizer.unknown.groups" = "deny", ReadOnly, OneOf(&["deny", "allow"]), Applied;
         /// Java class that determines the principal of a connection.
         Class "principal.builder.class" = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", PerBroker, Any, Unsafe("principals come from the listener; custom builders other than Strimzi's for OAuth are Java classes and cannot run");
         /// Java security providers. Ottla cannot run them, so the broker refuses to start unless the value is empty.
@@ -60,7 +60,17 @@ impl SecuritySettings {
             .filter(|principal| !principal.is_empty())
     }
 
-    /// Whether `super.users` names this user, which it can do without an authorizer, too.
+    /// Set if `super.users` suggests that other users are restricted, and they are not.
+    pub(super) fn super_users_fault(&self) -> Option<String> {
+        let is_ignored = self.authorizer_class_name.is_empty() && self.super_users().count() > 0;
+        is_ignored.then(|| {
+            "super.users is set, but without an authorizer every client has full access: set \
+             authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer, or remove super.users"
+                .to_owned()
+        })
+    }
+
+    /// Whether `super.users` names this user.
     #[doc(hidden)]
     pub fn has_super_user(&self, name: &str) -> bool {
         let mut users = self.super_users();

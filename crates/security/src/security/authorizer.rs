@@ -19,11 +19,12 @@ use crate::metadata::image::acls::{
     AclsVersion, Holder, LITERAL, MatchingAcls, Operations, PREFIXED, WILDCARD,
 };
 use audit::MatchingAcl;
-use unknown_groups::UnknownGroupsPolicy;
+use unknown_groups::{UnknownGroupsPolicy, is_node_on_cluster};
 
 mod audit;
 mod group_acls;
 mod operation;
+mod pitfalls;
 mod resource;
 #[cfg(test)]
 mod tests;
@@ -33,6 +34,7 @@ pub use audit::{Decision, Rule};
 #[doc(hidden)]
 pub use group_acls::GroupsNotInForce;
 pub use operation::{Operation, operation_name};
+pub use pitfalls::AclParts;
 pub use resource::{Resource, ResourceType};
 
 /// A client as ACLs see it.
@@ -136,10 +138,6 @@ impl Authorizer {
     ) -> Option<Decision<'a>> {
         let authorizer = self.0.as_ref()?;
         let rule = authorizer.rule(subject, operation, resource);
-        if matches!(rule, Rule::Allows(_) | Rule::DefaultAllow) {
-            let image = authorizer.metadata.load();
-            (authorizer.unknown_groups).note_allowed(&image, subject, operation, resource);
-        }
         Some(Decision {
             subject,
             operation,
@@ -265,6 +263,7 @@ impl StandardAuthorizer {
         if self
             .unknown_groups
             .has_all_denials(image, subject.principal)
+            && !is_node_on_cluster(image, subject, resource_type)
         {
             acls.for_each_match_of_denied_groups(resource_type, name, host, visit_denials);
         }

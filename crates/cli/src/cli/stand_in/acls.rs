@@ -5,7 +5,9 @@ use std::ffi::OsString;
 use clap::Args;
 
 use super::{Servers, parse};
+use crate::cli::acl::has_operation;
 use crate::cli::exit::Exit;
+use crate::security::authorizer::ResourceType;
 
 #[derive(Args, Debug)]
 struct AclsArgs {
@@ -67,32 +69,32 @@ fn principal(text: &str) -> Result<String, &'static str> {
     }
 }
 
-/// A kind of resource with the operations that `AclCommand` gives a producer and a consumer, and all that it accepts.
+/// A kind of resource with the operations that `AclCommand` gives a producer and a consumer.
 struct Kind {
     producer: &'static str,
     consumer: &'static str,
-    accepted: &'static str,
+    resource_type: ResourceType,
 }
 
 const TOPIC: Kind = Kind {
     producer: "write describe create",
     consumer: "read describe",
-    accepted: "all read write create describe delete alter describeconfigs alterconfigs",
+    resource_type: ResourceType::Topic,
 };
 const GROUP: Kind = Kind {
     producer: "",
     consumer: "read",
-    accepted: "all read describe delete describeconfigs alterconfigs",
+    resource_type: ResourceType::Group,
 };
 const TRANSACTIONAL_ID: Kind = Kind {
     producer: "write describe",
     consumer: "",
-    accepted: "all describe write twophasecommit",
+    resource_type: ResourceType::TransactionalId,
 };
 const CLUSTER: Kind = Kind {
     producer: "idempotentwrite",
     consumer: "",
-    accepted: "all create clusteraction describeconfigs alterconfigs idempotentwrite alter describe",
+    resource_type: ResourceType::Cluster,
 };
 
 impl Kind {
@@ -109,7 +111,7 @@ impl Kind {
         if wanted.is_empty() && !args.producer && !args.consumer {
             wanted.push("all".to_owned());
         }
-        let is_accepted = |name: &String| self.accepted.split(' ').any(|it| it == name);
+        let is_accepted = |name: &String| has_operation(self.resource_type as i8, name);
         (!wanted.is_empty() && wanted.iter().all(is_accepted)).then(|| wanted.join(","))
     }
 }

@@ -11,19 +11,6 @@ use crate::key_name;
 pub const GROUPS_CLAIM: &str = "ottla.oauth.groups.claim";
 /// The key that refuses tokens without that claim.
 pub const GROUPS_CLAIM_REQUIRED: &str = key_name!("ottla.oauth.groups.claim.required");
-/// The key with the policy of [`UnknownGroups`].
-pub const UNKNOWN_GROUPS: &str = key_name!("ottla.authorizer.unknown.groups");
-
-/// What the denials for groups do to a client whose groups are unknown.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum UnknownGroups {
-    /// They do not apply, which the status reports.
-    #[default]
-    Warn,
-    Deny,
-    Allow,
-}
-
 /// Where the tokens of a listener have their groups.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GroupsClaimConfig {
@@ -86,13 +73,10 @@ impl BrokerConfig {
         self.reads_groups() || !for_all_listeners.trim().is_empty()
     }
 
-    #[doc(hidden)]
-    pub fn unknown_groups(&self) -> UnknownGroups {
-        match self.get(UNKNOWN_GROUPS).as_deref() {
-            Some("deny") => UnknownGroups::Deny,
-            Some("allow") => UnknownGroups::Allow,
-            _ => UnknownGroups::Warn,
-        }
+    /// Whether clients whose groups are unknown are exempt from the denials for groups.
+    pub fn allows_unknown_groups(&self) -> bool {
+        let policy = self.get(key_name!("ottla.authorizer.unknown.groups"));
+        policy.as_deref() == Some("allow")
     }
 
     fn requires_groups_claim(&self, listener: &str) -> bool {
@@ -137,6 +121,8 @@ mod tests {
         sasl.enabled.mechanisms=OAUTHBEARER
         listener.name.c.sasl.enabled.mechanisms=SCRAM-SHA-512
         sasl.oauthbearer.jwks.endpoint.url=file:/keys
+        sasl.oauthbearer.expected.issuer=a
+        sasl.oauthbearer.expected.audience=b
     ";
 
     #[test]

@@ -200,7 +200,7 @@ proptest! {
 }
 
 #[test]
-fn no_client_with_unknown_groups_passes_a_denial_unnoticed() {
+fn a_denial_for_a_group_holds_for_clients_with_unknown_groups() {
     let acls = [
         acl((LITERAL, "*"), "User:*", "*", ALL, ALLOW),
         acl((PREFIXED, "pay"), "Group:contractors", "*", ALL, DENY),
@@ -215,24 +215,23 @@ fn no_client_with_unknown_groups_passes_a_denial_unnoticed() {
     let bob = Principal::user("bob");
     let delegated = bob.clone().with_delegation_token();
     let of_admin = Principal::user("admin").with_delegation_token();
-    for (claim, policy, principal, is_allowed, warns) in [
-        ("groups", "warn", &bob, true, true),
-        ("groups", "deny", &bob, false, false),
-        ("groups", "allow", &bob, true, false),
-        ("groups", "deny", &bob.clone().with_groups(""), true, false),
-        ("groups", "warn", &bob.clone().with_groups(""), true, false),
-        ("groups", "warn", &delegated, false, false),
-        ("groups", "allow", &delegated, false, false),
-        ("groups", "deny", &of_admin, true, false),
-        ("", "warn", &bob, true, true),
-        ("", "warn", &delegated, true, true),
+    for (claim, policy, principal, is_allowed) in [
+        ("groups", None, &bob, false),
+        ("groups", Some("allow"), &bob, true),
+        ("groups", None, &bob.clone().with_groups(""), true),
+        ("groups", None, &delegated, false),
+        ("groups", Some("allow"), &delegated, false),
+        ("groups", None, &of_admin, true),
+        ("", None, &bob, false),
+        ("", Some("allow"), &delegated, true),
     ] {
-        let config = BrokerConfig::with_overrides([
+        let keys = [
             ("authorizer.class.name", CLASS),
             ("super.users", "User:admin"),
             ("ottla.oauth.groups.claim", claim),
-            ("ottla.authorizer.unknown.groups", policy),
-        ]);
+        ];
+        let chosen = policy.map(|it| ("ottla.authorizer.unknown.groups", it));
+        let config = BrokerConfig::with_overrides(keys.into_iter().chain(chosen));
         let cache = Arc::new(MetadataCache::new(Arc::new(image(&acls))));
         let broker = Authorizer::of_node(&config.unwrap(), cache);
         let may_read = |authorizer: &Authorizer, principal: &Principal, topic| {
@@ -243,15 +242,13 @@ fn no_client_with_unknown_groups_passes_a_denial_unnoticed() {
                 Resource::Topic(topic),
             )
         };
-        let case = format!("{claim} {policy} {principal:?}");
+        let case = format!("{claim} {policy:?} {principal:?}");
         assert!(may_read(&broker, principal, "orders"), "{case}");
-        assert!(!broker.unknown_groups_pass_denials(), "{case}");
         assert_eq!(
             may_read(&broker, principal, "payroll"),
             is_allowed,
             "{case}"
         );
-        assert_eq!(broker.unknown_groups_pass_denials(), warns, "{case}");
         // A controller without these settings decides alike.
         let controller = authorizer(&settings("User:admin", false), image(&acls));
         let lines = broker.groups_to_forward(principal).unwrap_or_default();
@@ -262,6 +259,42 @@ fn no_client_with_unknown_groups_passes_a_denial_unnoticed() {
             "{case}"
         );
     }
+}
+
+#[test]
+fn a_denial_for_a_group_does_not_lock_out_the_nodes() {
+    let on_cluster = |principal, operation, permission| AccessControlEntryRecord {
+        resource_type: ResourceType::Cluster as i8,
+        ..acl(
+            (LITERAL, "kafka-cluster"),
+            principal,
+            "*",
+            operation,
+            permission,
+        )
+    };
+    let acls = [
+        on_cluster("User:node", Operation::ClusterAction as i8, ALLOW),
+        on_cluster("User:*", ALL, ALLOW),
+        on_cluster("Group:contractors", ALL, DENY),
+        acl((LITERAL, "*"), "User:*", "*", ALL, ALLOW),
+        acl((LITERAL, "*"), "Group:contractors", "*", ALL, DENY),
+    ];
+    let authorizer = authorizer(&settings("", false), image(&acls));
+    let node = Principal::user("node");
+    assert!(authorizer.may_act_as_node(&node));
+    for other in [
+        Principal::user("bob"),
+        node.clone().with_groups("contractors"),
+        node.clone().with_delegation_token(),
+    ] {
+        assert!(!authorizer.may_act_as_node(&other), "{other:?}");
+    }
+    let subject = Subject {
+        principal: &node,
+        host: address("127.0.0.1"),
+    };
+    assert!(!authorizer.authorize(subject, Operation::Read, Resource::Topic("t")));
 }
 
 #[test]

@@ -106,7 +106,7 @@ impl OAuthBearerSaslServer {
             let claims = Jwt::parse(response.token)
                 .map_err(AuthenticationError::Token)?
                 .claims;
-            client.principal = groups.member(client.principal, &claims.into_value())?;
+            client.principal = groups.member(client.principal, &[claims.into_value()])?;
         }
         Ok(Evaluated {
             token: Vec::new(),

@@ -75,11 +75,6 @@ impl GroupsClaim {
         })
     }
 
-    /// Whether these claims list the groups, or say that they are left out.
-    pub(super) fn is_in(&self, claims: &Value) -> bool {
-        self.find(claims).is_some() || self.is_left_out(claims)
-    }
-
     fn find<'a>(&self, claims: &'a Value) -> Option<&'a Value> {
         let found = claims
             .get(&self.name)
@@ -87,26 +82,35 @@ impl GroupsClaim {
         found.filter(|value| !value.is_null())
     }
 
-    /// `user` with the groups in these claims.
-    pub(super) fn member(&self, user: Principal, claims: &Value) -> Result<Principal, GroupsError> {
-        if self.is_left_out(claims) {
+    /// `user` with the groups in all these sets of claims.
+    pub(super) fn member(
+        &self,
+        user: Principal,
+        claims: &[Value],
+    ) -> Result<Principal, GroupsError> {
+        if claims.iter().any(|it| self.is_left_out(it)) {
             return Err(GroupsError::LeftOut);
         }
-        let Some(claim) = self.find(claims) else {
+        let found = Vec::from_iter(claims.iter().filter_map(|it| self.find(it)));
+        if found.is_empty() {
             let exempt = self.required_except_of.as_ref();
             if exempt.is_some_and(|users| !users.contains(user.name())) {
                 return Err(GroupsError::Missing);
             }
             return Ok(user);
-        };
-        let mut names: BTreeSet<_> = match claim {
-            Value::String(text) => text
-                .split(&self.delimiter)
-                .map(|it| it.trim().to_owned())
-                .collect(),
-            Value::Array(items) => items.iter().map(name).collect::<Result<_, _>>()?,
-            _ => return Err(GroupsError::Type),
-        };
+        }
+        let mut names = BTreeSet::new();
+        for claim in &found {
+            match claim {
+                Value::String(text) => {
+                    names.extend(text.split(&self.delimiter).map(|it| it.trim().to_owned()));
+                }
+                Value::Array(items) => {
+                    names.extend(items.iter().map(name).collect::<Result<Vec<_>, _>>()?);
+                }
+                _ => return Err(GroupsError::Type),
+            }
+        }
         names.remove("");
         let lines = Vec::from_iter(names.iter().map(String::as_str)).join("\n");
         if names.iter().any(|name| name.contains(char::is_control)) {
@@ -115,7 +119,7 @@ impl GroupsClaim {
         if names.len() > MAX_GROUPS || lines.len() > MAX_BYTES {
             return Err(GroupsError::TooMany);
         }
-        let aliases = aliases(claim, &names).into_iter();
+        let aliases = aliases(&found, &names).into_iter();
         let aliases = String::from_iter(aliases.flat_map(|it| ["\n", DENIALS_ONLY, it]));
         if lines.len() + aliases.len() > MAX_BYTES {
             return Ok(user.with_groups(&format!("{ALL_DENIALS}\n{lines}")));
@@ -136,9 +140,9 @@ impl GroupsClaim {
     }
 }
 
-/// What else than these `names` the provider may have meant by `claim`.
-fn aliases<'a>(claim: &'a Value, names: &'a BTreeSet<String>) -> BTreeSet<&'a str> {
-    let texts = claim.as_str().into_iter();
+/// What else than these `names` the provider may have meant by `claims`.
+fn aliases<'a>(claims: &[&'a Value], names: &'a BTreeSet<String>) -> BTreeSet<&'a str> {
+    let texts = claims.iter().filter_map(|claim| claim.as_str());
     let parts = texts.flat_map(|text| DELIMITERS.into_iter().flat_map(move |it| text.split(it)));
     let all = parts.chain(names.iter().map(String::as_str));
     let all = all.map(|it| it.trim_matches(PADDING));
@@ -170,7 +174,7 @@ mod tests {
             required_except_of: None,
         };
         let claim = GroupsClaim::new(&config, None).unwrap();
-        claim.member(Principal::user("a"), claims)
+        claim.member(Principal::user("a"), std::slice::from_ref(claims))
     }
 
     fn is_denied(member: &Principal, group: &str) -> bool {
@@ -201,6 +205,20 @@ mod tests {
             ),
         ] {
             assert_eq!(groups(claim, &claims).as_deref(), Ok(expected));
+        }
+    }
+
+    #[test]
+    fn the_userinfo_adds_to_the_groups_of_the_token() {
+        let config = GroupsClaimConfig {
+            name: "groups".to_owned(),
+            required_except_of: None,
+        };
+        let claim = GroupsClaim::new(&config, None).unwrap();
+        for of_token in [json!({}), json!({"groups": []}), json!({"groups": ["eng"]})] {
+            let claims = [of_token, json!({"groups": "eng;ext"})];
+            let member = claim.member(Principal::user("a"), &claims).unwrap();
+            assert!(is_denied(&member, "ext"), "{claims:?}");
         }
     }
 
@@ -257,9 +275,11 @@ mod tests {
             let optional = member("realm.roles", &claims).unwrap();
             assert_eq!(optional.group_lines().is_some(), is_known, "{claims}");
             assert!(!optional.has_groups());
-            let error = required.member(Principal::user("a"), &claims).err();
+            let error = required
+                .member(Principal::user("a"), std::slice::from_ref(&claims))
+                .err();
             assert_eq!(error, (!is_known).then_some(GroupsError::Missing));
-            assert!(required.member(Principal::user("admin"), &claims).is_ok());
+            assert!(required.member(Principal::user("admin"), &[claims]).is_ok());
         }
     }
 

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use hyper::http::uri::Scheme;
 use ottla_protocol::ids::Timestamp;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -55,8 +54,8 @@ enum Check {
 struct Owner {
     user: String,
     expires: Timestamp,
-    /// Where the groups are.
-    claims: Value,
+    /// Where the groups are: in the token or its introspection, and in the userinfo.
+    claims: Vec<Value>,
 }
 
 impl StrimziValidator {
@@ -79,12 +78,6 @@ impl StrimziValidator {
                 }
             }
             Validation::Introspection(introspection) => {
-                if introspection.url.scheme() != Some(&Scheme::HTTPS) {
-                    ottla_runtime::warn!(
-                        %listener,
-                        "oauth.introspection.endpoint.uri is not encrypted: who can change the answers can log in as any user. Use https:"
-                    );
-                }
                 Check::Introspection(Box::new(introspection.clone()))
             }
         };
@@ -168,7 +161,7 @@ impl StrimziValidator {
         }
     }
 
-    fn principal(&self, user: &str, claims: &Value) -> Result<Principal, StrimziError> {
+    fn principal(&self, user: &str, claims: &[Value]) -> Result<Principal, StrimziError> {
         match &self.groups {
             Some(groups) => Ok(groups.member(Principal::user(user), claims)?),
             None => Ok(Principal::user(user)),
@@ -195,7 +188,7 @@ impl StrimziValidator {
                 Ok(Owner {
                     expires: self.rules.check(&claims, now)?,
                     user: self.rules.user(&claims).ok_or(StrimziError::NoUser)?,
-                    claims,
+                    claims: vec![claims],
                 })
             }
             Check::Introspection(config) => self.introspect(config, token, now, deadline).await,
@@ -211,19 +204,25 @@ impl StrimziValidator {
     ) -> Result<Owner, StrimziError> {
         let endpoint = ("oauth.introspection.endpoint.uri", &config.url);
         let form = http_get::form(&[(&config.parameter, token)]);
-        let mut claims = self.provider.post(endpoint, form, deadline).await?;
+        let claims = self.provider.post(endpoint, form, deadline).await?;
         if claims["active"] != true {
             return Err(StrimziError::Inactive);
         }
         let expires = self.rules.check(&claims, now)?;
         let mut user = self.rules.user(&claims);
         let is_named = self.rules.named_user(&claims).is_some();
-        if let Some(url) = config.user_info.as_ref().filter(|_| !is_named) {
+        let mut claims = vec![claims];
+        let needs_info = !is_named || self.groups.is_some();
+        if let Some(url) = config.user_info.as_ref().filter(|_| needs_info) {
             let endpoint = ("oauth.userinfo.endpoint.uri", url);
-            let info = self.provider.get(endpoint, token, deadline).await?;
-            user = self.rules.user(&info).or(user);
-            if self.groups.as_ref().is_some_and(|it| !it.is_in(&claims)) {
-                claims = info;
+            match self.provider.get(endpoint, token, deadline).await {
+                // Providers have no userinfo for a service account, or for a token without the scope openid.
+                Err(StrimziError::Refused { .. }) if is_named => {}
+                info => {
+                    let info = info?;
+                    user = self.rules.user(&info).filter(|_| !is_named).or(user);
+                    claims.push(info);
+                }
             }
         }
         Ok(Owner {
@@ -268,7 +267,7 @@ pub fn apply_to_claims(text: &str, claims: &Value) -> bool {
         required_except_of: None,
     };
     if let Ok(groups) = GroupsClaim::new(&config, None) {
-        let member = groups.member(Principal::anonymous(), claims);
+        let member = groups.member(Principal::anonymous(), std::slice::from_ref(claims));
         drop(member.map(|it| it.denied_aliases().count()));
     }
     claim_filter::ClaimFilter::parse(text).is_ok_and(|filter| filter.admits(claims))
