@@ -24,6 +24,7 @@ def prepare(context: Context) -> None:
         "listener.security.protocol.map": ",".join(
             f"{name}:{'PLAINTEXT' if name == 'PLAINTEXT' else 'SASL_PLAINTEXT'}" for name in LISTENERS),
         "sasl.enabled.mechanisms": "OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url": provider.jwks.as_uri(),
+        "sasl.oauthbearer.allow.unverified.issuer": "true", "sasl.oauthbearer.allow.unverified.audience": "true",
         "listener.name.strict.oauthbearer.sasl.oauthbearer.expected.issuer": ISSUER,
         "listener.name.strict.oauthbearer.sasl.oauthbearer.expected.audience": "other,kafka",
         "listener.name.strict.oauthbearer.sasl.oauthbearer.sub.claim.name": "client",
@@ -91,8 +92,8 @@ def signed_tokens(_: Context) -> None:
         "nbf a little ahead": (good, claims(nbf=now + 15)), "nbf far ahead": (bad, claims(nbf=now + 50)),
         "no sub": (bad, claims(sub=None)), "empty sub": (bad, claims(sub="")), "blank sub": (bad, claims(sub=" ")),
         "number as sub": (bad, claims(sub=7)), "number as jti": (bad, claims(jti=7)), "number as iss": (bad, claims(iss=7)),
-        "any iss": (good, claims(iss="anyone")), "unexpected aud": (bad, claims(aud="kafka")),
-        "empty aud": (bad, claims(aud=[])), "scope": (good, claims(scope="a b")), "scopes": (good, claims(scope=["a", "b"])),
+        "any iss": (good, claims(iss="anyone")), "any aud": (good, claims(aud="kafka")),
+        "empty aud": (good, claims(aud=[])), "scope": (good, claims(scope="a b")), "scopes": (good, claims(scope=["a", "b"])),
         "scope twice": (bad, claims(scope=["a", "a"])), "empty scope": (bad, claims(scope="")),
         "number as scope": (good, claims(scope=7)), "no scopes": (good, claims(scope=[])),
     }

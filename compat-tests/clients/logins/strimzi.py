@@ -51,6 +51,8 @@ OPTIONS = {
 def listener(name: str, options: str) -> dict[str, str]:
     """OAUTHBEARER and PLAIN, with the same options."""
     prefix = f"listener.name.{name.lower()}."
+    if "oauth.check.audience" not in options:
+        options += " oauth.check.audience=false"
     return {"principal.builder.class": f"{PACKAGE}.server.OAuthKafkaPrincipalBuilder", f"{prefix}sasl.enabled.mechanisms": "OAUTHBEARER,PLAIN",
             f"{prefix}oauthbearer.sasl.server.callback.handler.class": f"{PACKAGE}.server.JaasServerOauthValidatorCallbackHandler",
             f"{prefix}oauthbearer.sasl.jaas.config":

@@ -96,6 +96,7 @@ class Site(Secured):
         found["sasl.enabled.mechanisms"] += f",{OAUTHBEARER}"
         found["sasl.oauthbearer.jwks.endpoint.url"] = self.provider.jwks.as_uri()
         found["sasl.oauthbearer.expected.audience"] = tokens.AUDIENCE
+        found["sasl.oauthbearer.allow.unverified.issuer"] = "true"
         for listener in ("sasl_plaintext", "sasl_ssl"):
             prefix = f"listener.name.{listener}.oauthbearer.sasl"
             found[f"{prefix}.jaas.config"] = f"{OAUTHBEARER_CLASSES}LoginModule required;"

@@ -248,6 +248,7 @@ def token_site(context: Context, properties: dict[str, str]) -> Site:
     context.own_broker({
         "listeners": f"PLAINTEXT://127.0.0.1:{free_port()},SASL_PLAINTEXT://{address}", "sasl.enabled.mechanisms": "OAUTHBEARER",
         "sasl.oauthbearer.jwks.endpoint.url": provider.jwks.as_uri(),
+        "sasl.oauthbearer.allow.unverified.issuer": "true", "sasl.oauthbearer.allow.unverified.audience": "true",
         "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config": f"{package}LoginModule required;",
         "listener.name.sasl_plaintext.oauthbearer.sasl.server.callback.handler.class": f"{package}ValidatorCallbackHandler",
         **properties})

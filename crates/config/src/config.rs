@@ -377,6 +377,7 @@ impl BrokerConfig {
         config.sasl_listeners = sasl_listeners;
         config.external_logins = external_logins;
         errors.extend(config.groups_claim_fault());
+        errors.extend(config.oauth_faults());
         if errors.is_empty() {
             Ok(config)
         } else {
@@ -521,6 +522,7 @@ impl BrokerConfig {
         }
         errors.extend(self.http_fault());
         errors.extend(self.startup_topics_fault());
+        errors.extend(self.security.super_users_fault());
         if !is_alone {
             errors.extend(self.faults_of_member());
         } else if self.is_voter {

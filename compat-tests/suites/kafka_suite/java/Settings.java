@@ -86,6 +86,10 @@ final class Settings {
         if (values.getOrDefault(AUTHORIZER, "").startsWith("kafka.api.SslAdminIntegrationTest")) {
             values.put(AUTHORIZER, "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
         }
+        // Ottla refuses super users without an authorizer, where Apache Kafka ignores them.
+        if (values.getOrDefault(AUTHORIZER, "").isEmpty()) {
+            values.remove("super.users");
+        }
         // Some tests of share groups turn off the persister. Ottla always has it, so its topic has to fit their single broker.
         if ("".equals(values.get("group.share.persister.class.name"))) {
             Stream.of("replication.factor", "min.isr", "num.partitions")

@@ -51,7 +51,9 @@ impl Signer {
         let now = SystemClock.now().0 / 1000;
         let part = |json: &Value| base64(json.to_string().as_bytes());
         let header = part(&json!({"alg": "ES256", "kid": self.id}));
-        let claims = part(&json!({"sub": "alice", "aud": "kafka", "iat": now, "exp": now + 60}));
+        let claims = part(
+            &json!({"sub": "alice", "iss": "id", "aud": "kafka", "iat": now, "exp": now + 60}),
+        );
         let signed = format!("{header}.{claims}");
         let signature = self.key.sign(&SystemRandom::new(), signed.as_bytes());
         format!("{signed}.{}", base64(signature.unwrap().as_ref()))
@@ -70,6 +72,7 @@ async fn broker(dir: &Path, settings: &[(&str, &str)]) -> RunningBroker {
         ("connection.failed.authentication.delay.ms", "1"),
         ("sasl.enabled.mechanisms", "OAUTHBEARER"),
         ("sasl.oauthbearer.expected.audience", "kafka"),
+        ("sasl.oauthbearer.expected.issuer", "id"),
     ];
     let config = BrokerConfig::with_overrides(common.iter().chain(settings).copied());
     RunningBroker::start(config.unwrap()).await.unwrap()

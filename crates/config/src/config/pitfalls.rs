@@ -85,12 +85,6 @@ pub(super) fn of_settings(config: &BrokerConfig) -> Vec<Finding> {
     let has_super_users = config
         .get(key_name!("super.users"))
         .is_some_and(|text| !text.is_empty());
-    if has_super_users && config.security.authorizer_class_name.is_empty() {
-        warn(
-            "super.users",
-            "every client has full access, because authorizer.class.name is not set".to_owned(),
-        );
-    }
     let has_other_voters = config.controls_cluster() && config.lists_other_voters();
     if has_other_voters && !has_super_users && !config.security.authorizer_class_name.is_empty() {
         warn(
@@ -182,9 +176,6 @@ pub(super) fn of_settings(config: &BrokerConfig) -> Vec<Finding> {
         .filter(|_| has_sasl)
     {
         warn("", format!("the JAAS file is not used: {fault}"));
-    }
-    for line in config.unverified_claims() {
-        warn("", line);
     }
     found
 }

@@ -15,7 +15,9 @@ mod jwks;
 pub mod kerberos;
 mod listener;
 mod mechanism_keys;
+mod oauth_faults;
 mod oauthbearer;
+pub mod provider_url;
 #[doc(hidden)]
 pub mod strimzi;
 #[doc(hidden)]
@@ -36,6 +38,9 @@ config_keys! {
         /// `listener.name.NAME.` the key applies to one listener. With a prefix such as `listener.name.NAME.plain.` it
         /// applies to one mechanism of that listener.
         Long "connections.max.reauth.ms" = 0, ReadOnly, Any, Applied;
+        /// Whether the URLs of an OAuth or OIDC provider may be `http:` for other hosts than loopback. Can be set per
+        /// listener with the prefix `listener.name.NAME.`, and in the properties of a mirror's source or of the CLI.
+        Boolean "ottla.oauth.allow.http" = false, ReadOnly, Any, Applied;
         /// OAuth or OIDC token claim that lists the client's groups, for matching `Group:NAME` ACLs. Set it on all
         /// nodes. Can be set per listener with the prefix `listener.name.NAME.`.
         String "ottla.oauth.groups.claim" = null, ReadOnly, Any, Applied;
@@ -123,18 +128,13 @@ config_keys! {
         Password "sasl.oauthbearer.client.credentials.client.secret" = null, ReadOnly, Any, Applied;
         /// Tolerated clock skew when a JWT is validated, in seconds.
         Int "sasl.oauthbearer.clock.skew.seconds" = 30, ReadOnly, Any, Applied;
-        /// What happens if sasl.oauthbearer.expected.audience is empty. If you set this key to true, the broker accepts
-        /// a JWT with any audience. If you set it to false, the broker does not start. If you do not set it, the broker
-        /// warns, and accepts only JWTs without an audience.
+        /// Whether the broker starts without sasl.oauthbearer.expected.audience, and then accepts a JWT with any audience.
         Boolean "sasl.oauthbearer.allow.unverified.audience" = false, ReadOnly, Any, Applied;
-        /// What happens if sasl.oauthbearer.expected.issuer is not set. If you set this key to true, the broker accepts
-        /// a JWT from any issuer. If you set it to false, the broker does not start. If you do not set it, the broker
-        /// warns, and accepts any issuer.
+        /// Whether the broker starts without sasl.oauthbearer.expected.issuer, and then accepts a JWT from any issuer.
         Boolean "sasl.oauthbearer.allow.unverified.issuer" = false, ReadOnly, Any, Applied;
-        /// Audiences that the broker accepts in a JWT. If the list is empty, the broker refuses every JWT that has an
-        /// audience, unless sasl.oauthbearer.allow.unverified.audience is true.
+        /// Audiences that the broker accepts in a JWT. Required, unless sasl.oauthbearer.allow.unverified.audience is true.
         List "sasl.oauthbearer.expected.audience" = "", ReadOnly, Any, Applied;
-        /// Required issuer of a JWT.
+        /// Issuer that the broker accepts in a JWT. Required, unless sasl.oauthbearer.allow.unverified.issuer is true.
         String "sasl.oauthbearer.expected.issuer" = null, ReadOnly, Any, Applied;
         /// Refresh interval of the JWT signing keys (JWKS), in ms.
         Long "sasl.oauthbearer.jwks.endpoint.refresh.ms" = 3600000, ReadOnly, Any, Applied;
@@ -142,8 +142,8 @@ config_keys! {
         Long "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms" = 10000, ReadOnly, Any, Applied;
         /// Initial backoff between two attempts to fetch the signing keys, in ms.
         Long "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms" = 100, ReadOnly, Any, Applied;
-        /// URL of the OAuth or OIDC provider's JWT signing keys (JWKS): `https:`, `http:` or `file:`. Required for
-        /// OAUTHBEARER.
+        /// URL of the OAuth or OIDC provider's JWT signing keys (JWKS): `https:`, `file:`, or `http:` on loopback.
+        /// Required for OAUTHBEARER.
         String "sasl.oauthbearer.jwks.endpoint.url" = null, ReadOnly, Any, Applied;
         /// Java class that retrieves JWTs.
         Class "sasl.oauthbearer.jwt.retriever.class" = "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever", ReadOnly, Any, NoEffect;
@@ -156,7 +156,7 @@ config_keys! {
         String "sasl.oauthbearer.scope.claim.name" = "scope", ReadOnly, Any, Applied;
         /// Name of the JWT claim with the subject, which becomes the principal.
         String "sasl.oauthbearer.sub.claim.name" = "sub", ReadOnly, Any, Applied;
-        /// Where a node obtains tokens for inter-node authentication: the `https:` or `http:` token endpoint of an
+        /// Where a node obtains tokens for inter-node authentication: the `https:` token endpoint of an
         /// identity provider, or the `file:` URL of a token.
         String "sasl.oauthbearer.token.endpoint.url" = null, ReadOnly, Any, Applied;
     }

@@ -118,7 +118,7 @@ pub(super) async fn get(
             Answer::Redirect(location) => location,
         };
         target = match target.resolve(&location) {
-            Some(next) if next.is_https || !target.is_https => next,
+            Some(next) if target.may_redirect_to(&next) => next,
             Some(next) => {
                 let to = format!("to http://{}, which is not encrypted", next.authority());
                 return Err(HttpError::Redirect(to));

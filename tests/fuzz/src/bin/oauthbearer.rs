@@ -45,6 +45,8 @@ static SITE: LazyLock<Site> = LazyLock::new(|| {
         ),
         ("sasl.enabled.mechanisms", "OAUTHBEARER"),
         ("sasl.oauthbearer.jwks.endpoint.url", &url),
+("sasl.oauthbearer.allow.unverified.issuer", "true"),
+("sasl.oauthbearer.allow.unverified.audience", "true"),
         (
             "listener.name.unsecured.oauthbearer.sasl.server.callback.handler.class",
             "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler",

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::librdkafka::{Texts, get};
 use crate::computation::spawn;
 use crate::config::sasl::jaas_context::JaasContext;
+use crate::config::sasl::provider_url::{ALLOW_HTTP, unencrypted};
 use crate::config::sasl::strimzi;
 use crate::config::sasl::strimzi_options::StrimziOptions;
 use crate::config::{Endpoint, Password, StoreConfig, SystemProperties, java_security};
@@ -31,8 +32,9 @@ const ASSERTIONS: [&str; 2] = [
     "sasl.oauthbearer.assertion.private.key.file",
 ];
 /// The keys that a listener between nodes can have as well.
-pub(in crate::client) const KEYS: [&str; 9] = [
+pub(in crate::client) const KEYS: [&str; 10] = [
     URL,
+    ALLOW_HTTP,
     CLIENT_ID,
     CLIENT_SECRET,
     SCOPE,
@@ -130,7 +132,7 @@ impl TokenSettings<'_> {
                 let path = path.into();
                 return Ok(Tokens::File(TokenFile { path, extensions }));
             }
-            Provider::ClientCredentials(Box::new(client_of_strimzi(&options)?))
+            self.provider("oauth.token.endpoint.uri", client_of_strimzi(&options)?)?
         } else {
             let url = self.url()?;
             if url.scheme() == "file" {
@@ -138,7 +140,7 @@ impl TokenSettings<'_> {
                 let path = path.map_err(|()| format!("{URL} must be like file:///PATH"))?;
                 return Ok(Tokens::File(TokenFile { path, extensions }));
             }
-            Provider::ClientCredentials(Box::new(self.client_credentials(&url)?))
+            self.provider(URL, self.client_credentials(&url)?)?
         };
         let factor = self.key(WINDOW_FACTOR).map_or(Ok(0.8), str::parse).ok();
         let factor = factor.filter(|factor| (0.5..=1.0).contains(factor));
@@ -147,6 +149,17 @@ impl TokenSettings<'_> {
             TokenSource::shared(provider, factor),
             extensions,
         ))
+    }
+
+    /// Fails if the client's secret would cross the network unencrypted. `setting` has its URL.
+    fn provider(&self, setting: &str, client: ClientCredentials) -> Result<Provider, String> {
+        let allows_http = self
+            .key(ALLOW_HTTP)
+            .is_some_and(|it| it.eq_ignore_ascii_case("true"));
+        match unencrypted(setting, &client.url) {
+            Some(reason) if !allows_http => Err(reason),
+            _ => Ok(Provider::ClientCredentials(Box::new(client))),
+        }
     }
 
     fn key(&self, name: &str) -> Option<&str> {
@@ -353,6 +366,15 @@ mod tests {
         let is_shared = sources.each_ref().map(|it| Arc::ptr_eq(it, &sources[0]));
         assert_eq!(is_shared, [true, true, true, false]);
         assert!(!format!("{:?}", sources[0]).contains("hunter2"));
+    }
+
+    #[test]
+    fn a_secret_leaves_this_machine_unencrypted_only_on_request() {
+        let client = format!("{OAUTH}{CLIENT_ID}=a\n{CLIENT_SECRET}=hunter2\n");
+        let exposed = format!("{client}{URL}=http://provider.invalid/token\n");
+        assert!(source(&exposed).unwrap_err().contains("is not encrypted"));
+        assert!(source(&format!("{exposed}{ALLOW_HTTP}=true")).is_ok());
+        assert!(source(&format!("{client}{URL}=http://localhost:1/token")).is_ok());
     }
 
     #[test]

@@ -218,10 +218,6 @@ fn what_does_less_than_it_seems_to_gets_a_warning() {
             "it has no TLS",
         ),
         (
-            "super.users=User:a".to_owned(),
-            "authorizer.class.name is not set",
-        ),
-        (
             "KAFKA_TLS_CLIENT_AUTH=requested".to_owned(),
             "no listener has TLS",
         ),
@@ -278,7 +274,9 @@ fn options_of_the_jvm_are_met_or_stop_the_start() {
 
 #[test]
 fn apache_kafkas_allow_lists_apply() {
-    let oauth = "listener.name.my_apps.sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url=file:/b";
+    let oauth = "listener.name.my_apps.sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url=file:/b
+        sasl.oauthbearer.expected.issuer=a
+        sasl.oauthbearer.expected.audience=b";
     let plain = "listener.name.my_apps.sasl.enabled.mechanisms=PLAIN
         sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_a=hunter2;";
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule";
@@ -313,6 +311,8 @@ fn the_truststore_of_the_jvm_applies_where_there_is_none() {
         ssl.client.auth=requested
         sasl.enabled.mechanisms=OAUTHBEARER
         sasl.oauthbearer.jwks.endpoint.url=https://id.example
+        sasl.oauthbearer.expected.issuer=a
+        sasl.oauthbearer.expected.audience=b
         JAVA_TOOL_OPTIONS=-Djavax.net.ssl.trustStore=/trust -Djavax.net.ssl.trustStorePassword=hunter2"
     );
     let loaded = loaded(&lines, &[]).unwrap();
@@ -327,11 +327,6 @@ fn the_truststore_of_the_jvm_applies_where_there_is_none() {
         panic!("signatures are checked");
     };
     assert_eq!(signed.jwks.truststore.location.as_deref(), Some("/trust"));
-    assert!(
-        loaded
-            .notable
-            .contains("on listener MY_APPS tokens of any issuer are accepted")
-    );
 }
 
 #[test]

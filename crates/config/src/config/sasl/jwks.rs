@@ -32,6 +32,13 @@ pub enum JwksUrl {
 }
 
 impl JwksUrl {
+    pub(super) fn remote(&self) -> Option<&Uri> {
+        match self {
+            Self::File(_) => None,
+            Self::Http(url) => Some(url),
+        }
+    }
+
     pub(super) fn parse(url: &str) -> Result<Self, String> {
         let (scheme, rest) = url.split_once(':').unwrap_or_default();
         match scheme.to_ascii_lowercase().as_str() {

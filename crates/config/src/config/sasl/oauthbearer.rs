@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::jaas::LoginModule;
 use super::jaas_context::OAUTHBEARER_LOGIN_MODULE as LOGIN_MODULE;
 use super::jwks::{JwksConfig, JwksUrl};
-use super::strimzi;
+use super::strimzi_options;
 use crate::config::{BrokerConfig, Password, StoreConfig, Value, java_security};
 use crate::key_name;
 
@@ -16,31 +16,7 @@ const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer.";
 const SIGNED_HANDLER: &str = "OAuthBearerValidatorCallbackHandler";
 const UNSECURED_HANDLER: &str = "OAuthBearerUnsecuredValidatorCallbackHandler";
 
-/// A claim that binds a token to this cluster. A provider may sign the tokens of all its tenants with the same keys.
-struct Binding {
-    /// The key with the required value.
-    expected: &'static str,
-    /// The key that allows any value.
-    unverified: &'static str,
-    claim: &'static str,
-    /// Which tokens get in if neither key is set.
-    by_default: &'static str,
-}
-
-const BINDINGS: [Binding; 2] = [
-    Binding {
-        expected: "sasl.oauthbearer.expected.issuer",
-        unverified: "sasl.oauthbearer.allow.unverified.issuer",
-        claim: "issuer",
-        by_default: "tokens of any issuer are accepted",
-    },
-    Binding {
-        expected: "sasl.oauthbearer.expected.audience",
-        unverified: "sasl.oauthbearer.allow.unverified.audience",
-        claim: "audience",
-        by_default: "any token without an audience is accepted, and those with one are refused",
-    },
-];
+const EXPECTED_AUDIENCE: &str = key_name!("sasl.oauthbearer.expected.audience");
 
 /// Which tokens a listener accepts.
 #[derive(Clone, Debug, PartialEq)]
@@ -56,10 +32,8 @@ pub enum OAuthBearerConfig {
 pub struct JwtConfig {
     /// Where the signing keys come from.
     pub jwks: JwksConfig,
-    /// One of these must be in the audience. If there are none, a token must not have an audience.
+    /// One of these must be in the audience. If there are none, the audience is not checked.
     pub expected_audience: Vec<String>,
-    /// A token may have any audience if none is expected.
-    pub allow_unverified_audience: bool,
     /// The required issuer.
     pub expected_issuer: Option<String>,
     /// Tolerated clock skew, seconds.
@@ -84,9 +58,9 @@ pub struct UnsecuredConfig {
 }
 
 /// Reads keys as they apply to OAUTHBEARER on one listener.
-struct Keys<'a> {
-    config: &'a BrokerConfig,
-    listener: &'a str,
+pub(super) struct Keys<'a> {
+    pub(super) config: &'a BrokerConfig,
+    pub(super) listener: &'a str,
 }
 
 impl Keys<'_> {
@@ -97,26 +71,34 @@ impl Keys<'_> {
     }
 
     /// The text without blanks around it; `None` if nothing is left.
-    fn text(&self, name: &str) -> Option<String> {
+    pub(super) fn text(&self, name: &str) -> Option<String> {
         let value = self.value(name)?.to_string();
         Some(value.trim().to_owned()).filter(|text| !text.is_empty())
     }
 
-    /// The claims for which no value is expected, each with the value that its other key is set to.
-    fn unbound(&self) -> impl Iterator<Item = (&'static Binding, Option<bool>)> {
-        let prefix = format!("listener.name.{}.", self.listener.to_ascii_lowercase());
-        let prefixes = [format!("{prefix}oauthbearer."), prefix, String::new()];
-        let is_unbound = |binding: &&Binding| {
-            let expected = self.text(binding.expected).unwrap_or_default();
-            expected.trim_matches(',').is_empty()
-        };
-        BINDINGS.iter().filter(is_unbound).map(move |binding| {
-            let mut keys = prefixes
-                .iter()
-                .map(|prefix| format!("{prefix}{}", binding.unverified));
-            let set = keys.find_map(|key| self.config.setting(&key));
-            (binding, set.map(|set| set.value == Value::Boolean(true)))
-        })
+    pub(super) fn is_true(&self, name: &str) -> bool {
+        self.value(name) == Some(Value::Boolean(true))
+    }
+
+    pub(super) fn expected_audience(&self) -> Vec<String> {
+        match self.value(EXPECTED_AUDIENCE) {
+            Some(Value::List(items)) => items.into_iter().filter(|it| !it.is_empty()).collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Whether the login module has options of Strimzi's that say which tokens are accepted.
+    pub(super) fn has_options_of_strimzi(&self) -> bool {
+        let starts = [
+            "oauth.check.",
+            "oauth.custom.",
+            "oauth.introspection.",
+            "oauth.jwks.",
+            "oauth.valid.",
+        ];
+        let module = login_module(self).ok().flatten();
+        let mut names = module.iter().flat_map(|it| it.options.keys());
+        names.any(|name| starts.iter().any(|start| name.starts_with(start)))
     }
 
     fn duration(&self, name: &str) -> Result<Duration, String> {
@@ -126,40 +108,6 @@ impl Keys<'_> {
             Some(ms) => Ok(Duration::from_millis(ms)),
             None => Err(format!("{name} must be at least 1")),
         }
-    }
-}
-
-impl BrokerConfig {
-    /// A sentence for each listener that checks no issuer or no audience of its tokens, although nothing allows that.
-    pub fn unverified_claims(&self) -> Vec<String> {
-        let mut lines = Vec::new();
-        for (listener, sasl) in &self.sasl_listeners {
-            if !matches!(sasl.oauthbearer, Some(OAuthBearerConfig::Signed(_))) {
-                continue;
-            }
-            let keys = Keys {
-                config: self,
-                listener,
-            };
-            if has_options_of_strimzi(login_module(&keys).ok().flatten().as_ref()) {
-                lines.push(format!(
-                    "on listener {listener} the options oauth.* check nothing, because its handler is not {}",
-                    strimzi::BEARER_HANDLER
-                ));
-            }
-            lines.extend(keys.unbound().filter(|(_, set)| set.is_none()).map(|(binding, _)| {
-                let Binding { expected, unverified, claim, by_default } = binding;
-                format!("on listener {listener} {by_default}: set {expected}, or {unverified}=true if any {claim} will do")
-            }));
-        }
-        for (listener, external) in &self.external_logins {
-            lines.extend(
-                external
-                    .strimzi()
-                    .find_map(|it| it.unverified_audience(listener)),
-            );
-        }
-        lines
     }
 }
 
@@ -182,10 +130,10 @@ impl OAuthBearerConfig {
                 signed(&keys, &url, module.as_ref())
                     .map(|config| OAuthBearerConfig::Signed(Box::new(config)))
             }
-            (None, _, None) if has_options_of_strimzi(module.as_ref()) => Err(format!(
+            (None, _, None) if keys.has_options_of_strimzi() => Err(format!(
                 "the options oauth.* are Strimzi's: set listener.name.{}.oauthbearer.sasl.server.callback.handler.class={}",
                 listener.to_ascii_lowercase(),
-                strimzi::BEARER_HANDLER
+                strimzi_options::BEARER_HANDLER
             )),
             (None, _, None) | (_, Some(SIGNED_HANDLER), None) => Err(format!(
                 "OAUTHBEARER needs the signing keys of your identity provider: set \
@@ -200,19 +148,6 @@ impl OAuthBearerConfig {
             )),
         }
     }
-}
-
-/// Whether it has any that say which tokens are accepted.
-fn has_options_of_strimzi(module: Option<&LoginModule>) -> bool {
-    let starts = [
-        "oauth.check.",
-        "oauth.custom.",
-        "oauth.introspection.",
-        "oauth.jwks.",
-        "oauth.valid.",
-    ];
-    let mut names = module.iter().flat_map(|it| it.options.keys());
-    names.any(|name| starts.iter().any(|start| name.starts_with(start)))
 }
 
 /// The login module in the JAAS configuration, which is optional here. One for all mechanisms may be that of another.
@@ -235,17 +170,6 @@ fn login_module(keys: &Keys<'_>) -> Result<Option<LoginModule>, String> {
 
 /// Fails if the settings ask for a check that would not take place.
 fn check_demands(keys: &Keys<'_>, url: &str, module: Option<&LoginModule>) -> Result<(), String> {
-    if let Some((binding, _)) = keys.unbound().find(|(_, set)| *set == Some(false)) {
-        let Binding {
-            expected,
-            unverified,
-            claim,
-            ..
-        } = binding;
-        return Err(format!(
-            "{unverified}=false needs {expected}: set that to the {claim} that tokens must have, or this key to true"
-        ));
-    }
     let allowed = keys.config.system_properties().get(ALLOWED_URLS);
     if allowed.is_some_and(|urls| urls.split(',').all(|one| one.trim() != url)) {
         return Err(format!(
@@ -275,10 +199,6 @@ fn signed(keys: &Keys<'_>, url: &str, module: Option<&LoginModule>) -> Result<Jw
         ));
     }
     check_demands(keys, url, module)?;
-    let list = match keys.value(key_name!("sasl.oauthbearer.expected.audience")) {
-        Some(Value::List(items)) => items,
-        _ => Vec::new(),
-    };
     let claim = |name| keys.text(name).ok_or(format!("{name} must not be empty"));
     let skew = keys.value(key_name!("sasl.oauthbearer.clock.skew.seconds"));
     Ok(JwtConfig {
@@ -292,10 +212,7 @@ fn signed(keys: &Keys<'_>, url: &str, module: Option<&LoginModule>) -> Result<Jw
             ))?,
             truststore: truststore(keys, module),
         },
-        expected_audience: list.into_iter().filter(|one| !one.is_empty()).collect(),
-        allow_unverified_audience: keys
-            .value(key_name!("sasl.oauthbearer.allow.unverified.audience"))
-            == Some(Value::Boolean(true)),
+        expected_audience: keys.expected_audience(),
         expected_issuer: keys.text(key_name!("sasl.oauthbearer.expected.issuer")),
         clock_skew: skew.and_then(|skew| skew.as_i64()).unwrap_or(0).max(0),
         scope_claim: claim(key_name!("sasl.oauthbearer.scope.claim.name"))?,
@@ -356,6 +273,8 @@ mod tests {
             ("listeners", "APP://127.0.0.1:1"),
             ("listener.security.protocol.map", "APP:SASL_PLAINTEXT"),
             ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+            ("sasl.oauthbearer.allow.unverified.issuer", "true"),
+            ("sasl.oauthbearer.allow.unverified.audience", "true"),
         ];
         let config = BrokerConfig::with_overrides(listener.iter().chain(settings).copied());
         let config = config.map_err(|error| error.to_string())?;
@@ -368,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn signed_tokens_need_no_more_than_an_address() {
+    fn signed_tokens_need_no_callback_handler() {
         for class in [
             "",
             "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
@@ -434,45 +353,6 @@ mod tests {
                 clock_skew_ms: 0,
             };
             assert_eq!(read, OAuthBearerConfig::Unsecured(expected));
-        }
-    }
-
-    #[test]
-    fn issuer_and_audience_are_expected_or_waived_or_warned_of() {
-        let listener = [
-            ("listeners", "APP://127.0.0.1:1"),
-            ("listener.security.protocol.map", "APP:SASL_PLAINTEXT"),
-            ("sasl.enabled.mechanisms", "OAUTHBEARER"),
-            (KEY, URL),
-        ];
-        for (claim, prefix) in ["issuer", "audience"].into_iter().flat_map(|claim| {
-            ["", "listener.name.app.", "listener.name.app.oauthbearer."]
-                .map(|prefix| (claim, prefix))
-        }) {
-            let expected = format!("{prefix}sasl.oauthbearer.expected.{claim}");
-            let unverified = format!("{prefix}sasl.oauthbearer.allow.unverified.{claim}");
-            let warnings = |more: &[(&str, &str)]| {
-                let config = BrokerConfig::with_overrides(listener.iter().chain(more).copied());
-                let lines = config
-                    .map_err(|error| error.to_string())?
-                    .unverified_claims();
-                Ok::<_, String>(lines.iter().filter(|line| line.contains(claim)).count())
-            };
-            assert_eq!(warnings(&[]), Ok(1));
-            assert_eq!(warnings(&[(&expected, " ")]), Ok(1));
-            assert_eq!(warnings(&[(&expected, "a")]), Ok(0));
-            assert_eq!(warnings(&[(&unverified, "true")]), Ok(0));
-            assert_eq!(warnings(&[(&unverified, "false"), (&expected, "a")]), Ok(0));
-            for more in [
-                &[(&*unverified, "false")][..],
-                &[(&unverified, "FALSE"), (&expected, "")],
-            ] {
-                let error = warnings(more).unwrap_err();
-                assert!(
-                    error.contains(&format!("needs sasl.oauthbearer.expected.{claim}")),
-                    "{error}"
-                );
-            }
         }
     }
 

@@ -8,12 +8,11 @@ use hyper::Uri;
 use super::claim_path::ClaimPath;
 use super::jwks::{JwksConfig, JwksUrl};
 use super::mechanism_keys::callback_handler;
-use super::strimzi_options::StrimziOptions;
+use super::oauthbearer::Keys;
+use super::strimzi_options::{BEARER_HANDLER, StrimziOptions};
 use crate::config::{BrokerConfig, Password, SaslMechanism, StoreConfig};
 use crate::key_name;
 
-pub(super) const BEARER_HANDLER: &str =
-    "io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler";
 const PLAIN_HANDLER: &str =
     "io.strimzi.kafka.oauth.server.plain.JaasServerOauthOverPlainValidatorCallbackHandler";
 pub const LOGIN_HANDLER: &str = "io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler";
@@ -36,7 +35,10 @@ pub struct StrimziConfig {
     pub validation: Validation,
     pub provider: ProviderConfig,
     pub issuer: Option<String>,
-    pub audience: Option<String>,
+    /// One of these must be in the audience, unless there are none.
+    pub audience: Vec<String>,
+    /// Whether tokens of any audience would get in, although no option says so.
+    pub(super) overlooks_audience: bool,
     /// The filter that the claims must pass.
     pub custom_check: Option<String>,
     /// The first of these that a token has is its principal. If there are none, it is `sub`.
@@ -71,7 +73,7 @@ pub struct IntrospectionConfig {
     pub url: Uri,
     /// The field of the form that has the token.
     pub parameter: String,
-    /// Asked if the answer does not name the user.
+    /// Asked for the groups, and for the user if the answer does not name one.
     pub user_info: Option<Uri>,
     pub token_type: Option<String>,
 }
@@ -157,13 +159,18 @@ impl StrimziConfig {
                     .into(),
             );
         }
-        let mut audience = None;
-        if options.flag("oauth.check.audience", false)? {
+        let custom_check = options.raw("oauth.custom.claim.check");
+        let paths = ClaimPath::all_in(custom_check.unwrap_or_default());
+        let says_audience = options.text("oauth.check.audience").is_some()
+            || paths.iter().any(|path| path.is_within("aud"));
+        let audience = if options.flag("oauth.check.audience", false)? {
             let id = options.text("oauth.client.id");
-            audience = Some(
-                id.ok_or("oauth.check.audience needs oauth.client.id, which is the audience")?,
-            );
-        }
+            vec![id.ok_or("oauth.check.audience needs oauth.client.id, which is the audience")?]
+        } else if says_audience {
+            Vec::new()
+        } else {
+            Keys { config, listener }.expected_audience()
+        };
         let mut token_endpoint = None;
         if mechanism == SaslMechanism::Plain {
             let builder = config.value_for_listener(listener, key_name!("principal.builder.class"));
@@ -174,8 +181,9 @@ impl StrimziConfig {
             validation: Validation::read(options)?,
             provider: ProviderConfig::read(options, config)?,
             issuer,
+            overlooks_audience: audience.is_empty() && !says_audience,
             audience,
-            custom_check: options.raw("oauth.custom.claim.check").map(str::to_owned),
+            custom_check: custom_check.map(str::to_owned),
             name_claims: name_claims(options)?,
             groups_delimiter: (options.raw("oauth.groups.claim.delimiter"))
                 .filter(|text| !text.is_empty())
@@ -184,16 +192,19 @@ impl StrimziConfig {
         })
     }
 
-    /// The warning if tokens of any audience get in. A filter may check the audience as well.
-    pub(super) fn unverified_audience(&self, listener: &str) -> Option<String> {
-        let paths = ClaimPath::all_in(self.custom_check.as_deref().unwrap_or_default());
-        let is_checked = self.audience.is_some() || paths.iter().any(|path| path.is_within("aud"));
-        (!is_checked).then(|| {
-            format!(
-                "on listener {listener} tokens of any audience are accepted: set oauth.check.audience=true and \
-                 oauth.client.id, or check @.aud in oauth.custom.claim.check"
-            )
-        })
+    /// The provider's URLs, each with its option.
+    pub(super) fn urls(&self) -> impl Iterator<Item = (&'static str, &Uri)> {
+        let of_validation = match &self.validation {
+            Validation::Signature(it) => vec![("oauth.jwks.endpoint.uri", it.jwks.url.remote())],
+            Validation::Introspection(it) => vec![
+                ("oauth.introspection.endpoint.uri", Some(&it.url)),
+                ("oauth.userinfo.endpoint.uri", it.user_info.as_ref()),
+            ],
+        };
+        let token = self.token_endpoint.as_ref().map(|it| &it.url);
+        let all = of_validation.into_iter();
+        all.chain([("oauth.token.endpoint.uri", token)])
+            .filter_map(|(option, url)| Some((option, url?)))
     }
 }
 
@@ -357,15 +368,43 @@ mod tests {
             let loaded = loaded(&format!("{lines}{more}"), &[]).unwrap();
             let external = loaded.config.external_logins("SASL_PLAINTEXT").unwrap();
             let read = external.strimzi_bearer.as_ref().unwrap();
-            assert_eq!(read.audience.as_deref(), Some(audience));
-            assert!(!loaded.notable.contains("any audience"));
+            assert_eq!(read.audience, [audience]);
         }
-        let unchecked = loaded(&with_options(USUAL), &[]).unwrap();
-        assert!(unchecked.notable.contains("tokens of any audience"));
     }
 
     #[test]
-    fn only_a_filter_that_reads_the_audience_ends_the_warning() {
+    fn the_audience_is_checked_or_waived() {
+        assert_refused(&with_options(USUAL), &[], "set oauth.check.audience=true");
+        let expected = "sasl.oauthbearer.expected.audience=a,b";
+        for (option, key, audience) in [
+            ("oauth.check.audience=false", "", ""),
+            ("oauth.check.audience=false", expected, ""),
+            ("", "sasl.oauthbearer.allow.unverified.audience=true", ""),
+            ("", expected, "a,b"),
+            ("oauth.check.audience=true oauth.client.id=c", expected, "c"),
+        ] {
+            let lines = with_options(&format!("{USUAL} {option}")) + key;
+            let config = loaded(&lines, &[]).unwrap().config;
+            let external = config.external_logins("SASL_PLAINTEXT").unwrap();
+            let read = external.strimzi_bearer.as_ref().unwrap();
+            assert_eq!(read.audience.join(","), audience, "{option} {key}");
+        }
+    }
+
+    #[test]
+    fn each_unencrypted_url_is_named() {
+        let lines = with_options(
+            r#"oauth.introspection.endpoint.uri="http://id/i" oauth.userinfo.endpoint.uri="http://id/u" oauth.check.issuer=no oauth.check.audience=no"#,
+        );
+        assert_refused(&lines, &[], "oauth.introspection.endpoint.uri is not");
+        assert_refused(&lines, &[], "oauth.userinfo.endpoint.uri is not");
+        assert!(loaded(&(lines + "ottla.oauth.allow.http=true"), &[]).is_ok());
+        let keys = with_options(&USUAL.replace("https://id/keys", "http://id/keys"));
+        assert_refused(&keys, &[], "oauth.jwks.endpoint.uri is not");
+    }
+
+    #[test]
+    fn only_a_filter_that_reads_the_audience_counts_as_its_check() {
         for (filter, reads_audience) in [
             ("'kafka' in @.aud", true),
             ("@.aud[0] == 'kafka'", true),
@@ -379,9 +418,8 @@ mod tests {
             ("@.mail =~ /me@.aud/", false),
         ] {
             let options = format!(r#"{USUAL} oauth.custom.claim.check="{filter}""#);
-            let loaded = loaded(&with_options(&options), &[]).unwrap();
-            let warns = loaded.notable.contains("tokens of any audience");
-            assert_eq!(warns, !reads_audience, "{filter}");
+            let starts = loaded(&with_options(&options), &[]).is_ok();
+            assert_eq!(starts, reads_audience, "{filter}");
         }
     }
 

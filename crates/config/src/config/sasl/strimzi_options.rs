@@ -5,6 +5,10 @@ use hyper::Uri;
 use super::jaas_context::JaasContext;
 use crate::config::{Password, StoreConfig, SystemProperties, java_security};
 
+/// The callback handler that applies these options to OAUTHBEARER.
+pub(super) const BEARER_HANDLER: &str =
+    "io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler";
+
 /// All options that are known. One that is not may keep somebody out.
 const KNOWN: [&str; 55] = [
     "oauth.audience",

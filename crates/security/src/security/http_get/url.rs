@@ -4,6 +4,8 @@ use hyper::Uri;
 use hyper::http::uri::Scheme;
 use url::Url;
 
+use crate::config::sasl::provider_url::is_loopback;
+
 /// What a request needs of an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Target {
@@ -41,6 +43,11 @@ impl Target {
         }
     }
 
+    /// A redirect must not expose the request more than this address does.
+    pub(super) fn may_redirect_to(&self, next: &Self) -> bool {
+        next.is_https || (!self.is_https && (is_loopback(&next.host) || !is_loopback(&self.host)))
+    }
+
     /// Where the `Location` of an answer to this address leads.
     pub(super) fn resolve(&self, location: &str) -> Option<Self> {
         let location = location.split('#').next()?.trim();
@@ -52,5 +59,28 @@ impl Target {
             .join(location)
             .ok()?;
         Self::new(&url.as_str().parse().ok()?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redirect_does_not_leave_this_machine_unencrypted() {
+        let target = |url: &str| Target::new(&url.parse().unwrap()).unwrap();
+        for (from, to, is_followed) in [
+            ("http://localhost", "http://[::1]", true),
+            ("http://localhost", "https://id.example", true),
+            ("http://localhost", "http://id.example", false),
+            ("http://id.example", "http://other.example", true),
+            ("https://id.example", "http://localhost", false),
+        ] {
+            assert_eq!(
+                target(from).may_redirect_to(&target(to)),
+                is_followed,
+                "{from} {to}"
+            );
+        }
     }
 }

@@ -15,6 +15,10 @@ fn with_tokens() -> Cluster {
     let (renewal, lifetime) = (RENEWAL_MS.to_string(), LIFETIME_MS.to_string());
     let mut cluster = Cluster::with(&[
         ("delegation.token.secret.key", "secret"),
+        (
+            "authorizer.class.name",
+            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        ),
         ("super.users", "User:root"),
         ("delegation.token.expiry.time.ms", renewal.as_str()),
         ("delegation.token.max.lifetime.ms", lifetime.as_str()),

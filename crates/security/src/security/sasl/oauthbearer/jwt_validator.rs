@@ -56,16 +56,11 @@ fn check_claims(
     }
     let audience = claims.texts("aud")?;
     let expected = &config.expected_audience;
-    match audience
-        .iter()
-        .any(|one| expected.iter().any(|known| known == one))
-    {
-        true => {}
-        false if expected.is_empty() && claims.get("aud").is_none() => {}
-        false if expected.is_empty() && config.allow_unverified_audience => {}
-        false if expected.is_empty() => return Err(TokenError::UnexpectedAudience),
-        false if audience.is_empty() => return Err(missing("aud")),
-        false => return Err(TokenError::Audience),
+    let is_expected = |one: &&str| expected.iter().any(|known| known == one);
+    if !expected.is_empty() && !audience.iter().any(is_expected) {
+        return Err(audience
+            .first()
+            .map_or_else(|| missing("aud"), |_| TokenError::Audience));
     }
     claims.text("sub")?;
     claims.text("jti")?;

@@ -158,11 +158,6 @@ impl RefreshingJwks {
             JwksUrl::Http(_) => {
                 // It may redirect to `https:`.
                 tls = client_config(&config.truststore, policy.checks_host).ok();
-                ottla_runtime::warn!(
-                    %listener,
-                    "{} is not encrypted: who can change the answers can log in as any user. Use https:",
-                    policy.setting
-                );
             }
         }
         Ok(Self {

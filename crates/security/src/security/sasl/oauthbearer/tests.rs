@@ -36,6 +36,8 @@ impl Site {
             ("listeners", "SASL_PLAINTEXT://127.0.0.1:0"),
             ("sasl.enabled.mechanisms", "OAUTHBEARER"),
             ("sasl.oauthbearer.jwks.endpoint.url", &*url),
+            ("sasl.oauthbearer.allow.unverified.issuer", "true"),
+            ("sasl.oauthbearer.allow.unverified.audience", "true"),
         ];
         let config = BrokerConfig::with_overrides(listener.iter().chain(settings).copied());
         let config = config.unwrap();

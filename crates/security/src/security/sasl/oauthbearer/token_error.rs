@@ -65,11 +65,6 @@ pub enum TokenError {
     /// Another audience.
     #[error("its audience (aud) has none of sasl.oauthbearer.expected.audience")]
     Audience,
-    /// It has an audience, but none is expected.
-    #[error(
-        "it has an audience (aud), so sasl.oauthbearer.expected.audience must name the one of this cluster"
-    )]
-    UnexpectedAudience,
     /// A required scope is missing.
     #[error("it lacks a scope of unsecuredValidatorRequiredScope")]
     Scope(Vec<String>),

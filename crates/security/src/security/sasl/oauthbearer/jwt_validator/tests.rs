@@ -28,7 +28,6 @@ fn config() -> JwtConfig {
             },
         },
         expected_audience: Vec::new(),
-        allow_unverified_audience: false,
         expected_issuer: None,
         clock_skew: 30,
         scope_claim: "scope".to_owned(),
@@ -151,18 +150,10 @@ fn claims_are_judged_as_kafka_does() {
         (json!({"scope": 7}), None),
         (json!({"scope": ""}), wrong("scope")),
         (json!({"scope": ["a", "a"]}), wrong("scope")),
-        (
-            json!({"aud": "kafka"}),
-            Some(TokenError::UnexpectedAudience),
-        ),
+        (json!({"aud": "kafka"}), None),
     ] {
         assert_eq!(check(&config(), &with(&changes)).err(), error, "{changes}");
     }
-    let any_audience = JwtConfig {
-        allow_unverified_audience: true,
-        ..config()
-    };
-    assert!(check(&any_audience, &with(&json!({"aud": "kafka"}))).is_ok());
 }
 
 #[test]

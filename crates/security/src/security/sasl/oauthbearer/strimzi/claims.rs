@@ -15,7 +15,7 @@ const CLOCK_SKEW: i64 = 30;
 #[derive(Debug)]
 pub(super) struct ClaimRules {
     issuer: Option<String>,
-    audience: Option<String>,
+    audience: Vec<String>,
     token_type: Option<TokenType>,
     filter: Option<ClaimFilter>,
     /// Where the user's name may be, and what is put before it.
@@ -97,12 +97,12 @@ impl ClaimRules {
                 return unmet(kind.claims[0], kind.option);
             }
         }
-        if self
-            .audience
-            .as_ref()
-            .is_some_and(|own| !has_audience(&claims["aud"], own))
-        {
-            return unmet("aud", "oauth.check.audience");
+        let is_named = |own: &String| has_audience(&claims["aud"], own);
+        if !self.audience.is_empty() && !self.audience.iter().any(is_named) {
+            return unmet(
+                "aud",
+                "oauth.check.audience or sasl.oauthbearer.expected.audience",
+            );
         }
         if self
             .filter
