@@ -16,7 +16,6 @@ use ottla_protocol::messages::{
 };
 use serde_json::{Value, json};
 
-use super::cluster::{demoted_brokers, is_drained, layout};
 use super::configs::{self, OF_TOPIC, TOPIC, key_and_value, text};
 use super::connect::{self, CommandError, Common};
 use super::exit::Exit;
@@ -24,7 +23,7 @@ use super::place::{self, Place};
 use super::retention_change::{Alteration, check_harmless};
 use super::table::{Table, report};
 use crate::client::{
-    Client, ClientError, Move, OffsetQuery, broker_ids, check, is_unknown, topic_name,
+    Client, ClientError, OffsetQuery, broker_ids, check, is_unknown, topic_name,
     topic_partition,
 };
 use crate::cluster_health::ExpiredRecords;
@@ -35,6 +34,7 @@ mod deleted;
 mod expired;
 mod id;
 mod replicas;
+mod replication_factor;
 mod stale_elr;
 mod trim;
 
@@ -42,8 +42,6 @@ mod trim;
 pub(super) const TIMEOUT_MS: i32 = 30_000;
 /// How long brokers may take to learn of a new partition.
 const PROPAGATION: Duration = Duration::from_secs(5);
-/// How long new replicas may take to catch up before elections are left to the controllers.
-const CATCH_UP: Duration = Duration::from_secs(10);
 
 /// Subcommands of `ottla topic`.
 #[derive(Debug, Subcommand)]
@@ -271,7 +269,7 @@ pub(super) fn run(command: TopicCommand) -> Exit {
                 add_partitions(&client, &topic, count).await?;
             }
             if let Some(factor) = replication_factor {
-                change_replicas(&client, &topic, usize::try_from(factor).unwrap_or(1)).await?;
+                replication_factor::change(&client, &topic, factor.unsigned_abs().into()).await?;
             }
             if !changes.is_empty() {
                 configs::alter(&*client.any().await?, TOPIC, &[(topic.clone(), changes)]).await?;
@@ -541,95 +539,6 @@ pub(super) async fn add_partitions(
         check(result.error_code, message, format!("topic {topic}"))?;
     }
     wait_for_partitions(client, topic, usize::try_from(count).unwrap_or(0)).await
-}
-
-/// Have the partitions of a topic kept by this number of brokers.
-async fn change_replicas(client: &Client, name: &str, factor: usize) -> Result<(), CommandError> {
-    let metadata = client.metadata(Some(&[name.to_owned()]), false).await?;
-    let mut topic = Vec::new();
-    for found in &metadata.topics {
-        check(found.error_code, None, format!("topic {name}"))?;
-        topic.extend(found.partitions.iter().map(|partition| replicas::Replicas {
-            partition: partition.partition_index,
-            brokers: broker_ids(&partition.replica_nodes),
-            in_sync: broker_ids(&partition.isr_nodes),
-        }));
-    }
-    topic.sort_by_key(|partition| partition.partition);
-    let brokers = metadata.brokers.iter().map(|broker| replicas::Candidate {
-        id: broker.node_id.0,
-        rack: broker.rack.as_ref().map(ToString::to_string),
-    });
-    let mut brokers: Vec<_> = brokers.collect();
-    brokers.sort_by_key(|broker| broker.id);
-    if factor > brokers.len() {
-        let running = match brokers.len() {
-            1 => "one broker is running".to_owned(),
-            count => format!("{count} brokers are running"),
-        };
-        let reason = format!("topic {name} cannot have {factor} replicas: {running}");
-        return Err(ClientError::Invalid(reason).into());
-    }
-    for at in (0..brokers.len()).rev() {
-        if brokers.len() > factor && is_drained(client, brokers[at].id).await {
-            brokers.remove(at);
-        }
-    }
-    let running = client.running_moves().await?;
-    if running.iter().any(|one| one.partition.topic == name) {
-        let reason = format!("replicas of topic {name} are being moved already: try again later");
-        return Err(ClientError::Invalid(reason).into());
-    }
-    let demoted = match demoted_brokers::demoted(client, &layout::running_brokers(&metadata)).await
-    {
-        Err(error) if error.code().is_some() => {
-            connect::notice(&format!("demoted brokers are not known: {error}"));
-            Vec::new()
-        }
-        demoted => demoted?,
-    };
-    let mut assigned = replicas::assign(&topic, &brokers, factor, &demoted);
-    let (mut moves, mut leaders) = (Vec::new(), BTreeMap::new());
-    for one in topic {
-        let partition = topic_partition(name, one.partition);
-        let after = assigned.remove(&one.partition);
-        if let Some(leader) = after.as_ref().unwrap_or(&one.brokers).first() {
-            leaders.insert(partition.clone(), *leader);
-        }
-        moves.extend(after.map(|after| Move {
-            partition,
-            before: one.brokers,
-            after,
-        }));
-    }
-    let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
-    let leaderless = partitions.filter(|it| it.leader_id.0 < 0);
-    let leaderless = Vec::from_iter(leaderless.map(|it| it.partition_index));
-    stale_elr::check(client, &moves, &leaderless).await?;
-    client.reassign(&moves, false).await?;
-    wait_for_removals(client, name, factor).await?;
-    match client.elect_preferred(&leaders, CATCH_UP).await? {
-        0 => {}
-        left => eprintln!(
-            "ottla: {left} partitions of {name} get their new leader when it is in sync: from the controllers within leader.imbalance.check.interval.seconds, or when this command is repeated"
-        ),
-    }
-    Ok(())
-}
-
-/// Wait until the topic is shown with at most `factor` replicas, so that the next command counts them correctly.
-async fn wait_for_removals(
-    client: &Client,
-    topic: &str,
-    factor: usize,
-) -> Result<(), CommandError> {
-    let is_done = |metadata: &MetadataResponse| {
-        (metadata.topics.iter()).all(|topic| replication_factor(topic) <= factor)
-    };
-    client
-        .metadata_until(&[topic.to_owned()], PROPAGATION, &is_done)
-        .await?;
-    Ok(())
 }
 
 /// Wait until the brokers know the new partitions, so that the next command can use them. The controller of Apache Kafka
