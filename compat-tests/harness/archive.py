@@ -15,7 +15,8 @@ EARLIEST_LOCAL, LATEST_TIERED = -4, -5
 # Only the active segment stays on the local disk.
 TIERED = {"remote.storage.enable": "true", "segment.bytes": "1048576", "retention.ms": "-1", "local.retention.bytes": "1",
           "file.delete.delay.ms": "0"}
-BROKER = {"remote.log.manager.task.interval.ms": "200", "log.retention.check.interval.ms": "200", "log.initial.task.delay.ms": "200",
+BROKER = {"ottla.remote.delete.delay.ms": "0",
+          "remote.log.manager.task.interval.ms": "200", "log.retention.check.interval.ms": "200", "log.initial.task.delay.ms": "200",
           "transaction.state.log.num.partitions": "1", "offsets.topic.num.partitions": "1",
           "share.coordinator.state.topic.num.partitions": "1", "rlmm.config.remote.log.metadata.topic.num.partitions": "3"}
 LINE_BYTES, LINES_A_MIB = 1024, 1024

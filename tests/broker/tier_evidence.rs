@@ -14,6 +14,12 @@ const MAP: &str = "__remote_log_metadata";
 const RECORDS: usize = 3000;
 
 fn use_tier(node: &mut Node, tier: &TempDir) {
+    use_tier_with_delay(node, tier);
+    node.set("ottla.remote.delete.delay.ms=0");
+}
+
+/// Deleted segments stay in the tier for the default time.
+fn use_tier_with_delay(node: &mut Node, tier: &TempDir) {
     node.set(&format!(
         "ottla.remote.storage.url=file://{}",
         tier.path().display()
@@ -351,4 +357,70 @@ fn a_default_that_a_topic_could_not_have_of_its_own_is_refused() {
     ] {
         node.ask(line, "a\n").expect(line);
     }
+}
+
+#[test]
+fn a_backup_brings_back_deleted_remote_segments_or_is_refused() {
+    let tier = TempDir::new().unwrap();
+    let backups = TempDir::new().unwrap();
+    let mut nodes = [Node::new(OTTLA, 1)];
+    use_tier_with_delay(&mut nodes[0], &tier);
+    start(&mut nodes);
+    fill(&nodes, "deleted", 1);
+    fill(&nodes, "trimmed", 1);
+    let [node] = &mut nodes;
+    let folder = backups.path().display();
+    node.offline(&format!("backup {folder}")).unwrap();
+    node.ask("topic delete deleted", "").unwrap();
+    node.ask("topic trim trimmed --before end --execute", "").unwrap();
+    until("both topics to give up their segments", || {
+        let report = node.offline("remote verify");
+        report.is_ok_and(|it| it.contains(": 0 segments"))
+    });
+    node.stop();
+    let restore = format!("restore {folder}");
+    node.offline(&restore).unwrap();
+    node.start();
+    node.ready();
+    has_all_records(node, "deleted");
+    has_all_records(node, "trimmed");
+
+    node.stop();
+    let id = id_in(&tier, "deleted").unwrap();
+    let objects = fs::read_dir(tier.path().join(format!("deleted-{id}/0"))).unwrap();
+    let objects = objects.map(|entry| entry.unwrap().path());
+    let first = objects.filter(|it| it.extension().unwrap() == "log").min();
+    fs::remove_file(first.unwrap()).unwrap();
+    let refusal = node.offline(&restore).unwrap_err();
+    assert!(refusal.contains("deleted-0, offsets 0 to"), "{refusal}");
+    assert!(!refusal.contains("trimmed-0"), "{refusal}");
+    node.offline(&format!("{restore} --allow-partial")).unwrap();
+}
+
+#[test]
+fn a_brokers_backup_is_checked_without_the_metadata_of_its_remote_segments() {
+    let tier = TempDir::new().unwrap();
+    let mut nodes = Node::voters(OTTLA, 3);
+    for node in &mut nodes {
+        use_tier_with_delay(node, &tier);
+        node.set("rlmm.config.remote.log.metadata.topic.num.partitions=1");
+    }
+    start(&mut nodes);
+    fill(&nodes, "t", 3);
+    let backups = TempDir::new().unwrap();
+    let folder = backups.path().display();
+    let printed = nodes[0].offline(&format!("backup {folder} --json")).unwrap();
+    let printed: Value = serde_json::from_str(printed.lines().next().unwrap()).unwrap();
+    let backup = Path::new(printed["backup"].as_str().unwrap());
+    nodes.iter_mut().for_each(Node::kill);
+    // As if only other brokers had replicas of the map.
+    fs::remove_dir_all(backup.join(format!("{MAP}-0"))).unwrap();
+    fs::remove_file(backup.join("backup-segments")).unwrap();
+    fs::remove_file(backup.join("recovery-point-offset-checkpoint")).unwrap();
+    let restore = format!("restore {folder}");
+    nodes[0].offline(&restore).unwrap();
+    let id = id_in(&tier, "t").unwrap();
+    fs::remove_dir_all(tier.path().join(format!("t-{id}"))).unwrap();
+    let refusal = nodes[0].offline(&restore).unwrap_err();
+    assert!(refusal.contains("t-0, offsets 0 to"), "{refusal}");
 }

@@ -48,6 +48,7 @@ impl Node {
         let url = format!("file://{}", tier.path().display());
         let mut properties = vec![
             ("ottla.remote.storage.url", &*url),
+            ("ottla.remote.delete.delay.ms", "0"),
             ("remote.log.manager.task.interval.ms", "20"),
             ("rlmm.config.remote.log.metadata.topic.num.partitions", "3"),
             ("offsets.topic.num.partitions", "2"),

@@ -285,6 +285,7 @@ fn ottla(
     properties.extend(INTERVALS.map(String::from));
     properties.push(format!("listeners=PLAINTEXT://{address}"));
     properties.push("ottla.topic.trash.retention.ms=0".into());
+    properties.push("ottla.remote.delete.delay.ms=0".into());
     Server::broker_with(properties, address, program, data, &like.placement)
 }
 

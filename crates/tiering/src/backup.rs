@@ -29,8 +29,10 @@ use crate::store::{Content, PART, Sink, Store};
 use crate::verify::read_catalog;
 
 mod pruning;
+mod references;
 
 pub use pruning::{Pruned, prune, prune_after};
+pub use references::missing_records;
 
 /// Smaller files share objects.
 const SMALL: u64 = 256 << 10;

@@ -123,7 +123,7 @@ pub fn verify(
 }
 
 /// The segments whose objects are missing or wrong, each with what is wrong. `listed` has the sizes of objects.
-fn find_damaged<'a>(
+pub(crate) fn find_damaged<'a>(
     store: &Arc<dyn Store>,
     prefix: &str,
     listed: &HashMap<String, u64>,

@@ -16,6 +16,7 @@ use super::{ConfigArgs, load};
 
 mod demand;
 mod records;
+mod remote_segments;
 mod source;
 mod target;
 mod topic;
@@ -51,6 +52,9 @@ pub(super) struct RestoreArgs {
         conflicts_with = "partitions"
     )]
     from_offset: Option<i64>,
+    /// Restore a node without checking that tiered storage still has the records that the backup refers to
+    #[arg(long, conflicts_with = "topic")]
+    allow_partial: bool,
     #[command(flatten)]
     config: ConfigArgs,
     #[command(flatten)]
@@ -101,7 +105,7 @@ fn restore(args: &RestoreArgs) -> Result<Exit, Failure> {
         None => {
             let url = downloaded.as_ref().map(|(url, _)| url.clone());
             let name = url.unwrap_or_else(|| backup.path.display().to_string());
-            whole::run((&backup, &name), &args.config, args.common.json)
+            whole::run(&backup, &name, args)
         }
         Some(name) => {
             let source = source::Source::read(&backup, name, &args.partitions)?;

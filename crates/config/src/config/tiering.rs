@@ -18,9 +18,9 @@ config_keys! {
         /// Directory for the remote segment cache; it must exist. Cache files are anonymous, so they do not appear in a
         /// listing. Defaults to the first data directory.
         String "ottla.remote.cache.dir" = null, ReadOnly, Any, Applied;
-        /// How long the broker keeps the objects of a deleted remote segment, in ms. Older backups that refer to these
-        /// objects stay complete for that time.
-        Long "ottla.remote.delete.delay.ms" = 0, ReadOnly, AtLeast(0), Applied;
+        /// How long the broker keeps the objects of a deleted or expired remote segment, in ms. Backups refer to these
+        /// objects, so a backup stays complete for at least that time. 0 deletes them at once.
+        Long "ottla.remote.delete.delay.ms" = 604800000, ReadOnly, AtLeast(0), Applied;
         /// Java class of the remote storage manager. Ottla has a built-in equivalent of Aiven's
         /// `io.aiven.kafka.tieredstorage.RemoteStorageManager`. With any other class, tiered topics are offline.
         String "remote.log.storage.manager.class.name" = null, ReadOnly, NonEmpty, Applied;

@@ -15,7 +15,7 @@ type Setting = &'static [(&'static str, i64)];
 
 /// Left out are those that only decide when something is deleted, such as the sizes of segments, and the local retention of
 /// tiered topics, which may follow the size of each disk.
-const SETTINGS: [Setting; 16] = [
+const SETTINGS: [Setting; 15] = [
     &[
         ("log.retention.ms", 1),
         ("log.retention.minutes", 60_000),
@@ -35,7 +35,6 @@ const SETTINGS: [Setting; 16] = [
     &[("unclean.leader.election.enable", 1)],
     &[("delete.topic.enable", 1)],
     &[("ottla.topic.trash.retention.ms", 1)],
-    &[("ottla.remote.delete.delay.ms", 1)],
 ];
 
 /// The values of one broker, in the order of [`SETTINGS`]. Apache Kafka has none for Ottla's own keys.

@@ -7,7 +7,7 @@ use ottla_protocol::ids::{Offset, TopicPartition};
 
 use super::files::is_backup;
 use super::{invalid, manifest};
-use crate::checkpoint::{LOG_START_FILE, RECOVERY_POINT_FILE, read_offsets};
+use crate::checkpoint::{LOG_START_FILE, Offsets, RECOVERY_POINT_FILE, read_offsets};
 use crate::fs::{EntryKind, Fs, OpenMode, read_small};
 use crate::inspect::{Batch, BatchWalk, FileKind};
 use crate::log_dir::meta_properties::{self, MetaProperties};
@@ -134,6 +134,20 @@ impl Backup {
             }
         }
         Ok(logs)
+    }
+
+    /// The logs that start below their first segment, each with its start offset. If their topic is tiered, only the
+    /// remote tier has those records.
+    pub fn logs_with_remote_start(&self, fs: &dyn Fs) -> io::Result<Vec<(BackupLog, Offset)>> {
+        let mut starts = Offsets::new();
+        for dir in &self.dirs {
+            starts.extend(read_offsets(fs, dir, LOG_START_FILE)?);
+        }
+        let logs = self.logs(fs, None)?.into_iter().filter_map(|log| {
+            let start = starts.get(&log.partition).copied().unwrap_or(Offset(0));
+            (start < log.start && log.partition.topic != METADATA_TOPIC).then_some((log, start))
+        });
+        Ok(logs.collect())
     }
 
     /// Check that no log or segment is missing, of the metadata and of one topic or all. No records are read.

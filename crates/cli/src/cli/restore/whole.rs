@@ -9,12 +9,12 @@ use ottla_storage::log_dir::in_use;
 use ottla_storage::{MetaProperties, OsFs, meta_properties};
 use serde_json::json;
 
-use super::{Failure, damaged, unreadable};
+use super::{Failure, RestoreArgs, damaged, remote_segments, unreadable};
 use crate::cli::backup::backup_name;
 use crate::cli::exit::Exit;
 use crate::cli::log::{finding_text, with_progress};
 use crate::cli::progress::{Progress, size};
-use crate::cli::{ConfigArgs, data_owner, load, print};
+use crate::cli::{data_owner, load, print};
 use crate::clock::{Clock, SystemClock};
 use crate::metadata::offline;
 use crate::metadata::random_id::new_id;
@@ -27,12 +27,8 @@ const THREADS: usize = 4;
 const SHOWN: usize = 10;
 
 /// `path` is how the user knows the backup.
-pub(super) fn run(
-    (backup, path): (&Backup, &str),
-    args: &ConfigArgs,
-    json: bool,
-) -> Result<Exit, Failure> {
-    let loaded = load::from_args(args);
+pub(super) fn run(backup: &Backup, path: &str, args: &RestoreArgs) -> Result<Exit, Failure> {
+    let loaded = load::from_args(&args.config);
     let config = loaded.and_then(|loaded| loaded.config.map_err(|error| error.to_string()));
     let config = config.map_err(|error| (Exit::Config, error))?;
     let meta = (backup.meta(&OsFs)).map_err(|error| damaged(backup, &error))?;
@@ -59,6 +55,9 @@ pub(super) fn run(
         check_target(backup, dir)?;
     }
     let checked = verify(backup)?;
+    if !args.allow_partial {
+        remote_segments::check(backup, &config)?;
+    }
     let own = MetaProperties {
         directory_id: Some(new_id()),
         ..meta
@@ -78,7 +77,7 @@ pub(super) fn run(
     let old = shown(&replaced.map_err(unreadable)?);
     let dirs = shown(&to.dirs);
     let (partitions, bytes) = (checked.partitions, checked.bytes);
-    if json {
+    if args.common.json {
         let object = json!({"backup": path, "dirs": dirs, "partitions": partitions, "bytes": bytes, "old": old});
         return Ok(print(&format!("{object}\n")));
     }
