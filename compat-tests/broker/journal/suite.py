@@ -1,5 +1,6 @@
 """The journal after a kill and after what a power cut leaves: with our broker, its backups, and Apache Kafka."""
 
+import contextlib
 import os
 import subprocess
 from pathlib import Path
@@ -76,16 +77,21 @@ def power_cut(context: Context) -> None:
 
 @KAFKA.case
 def apache_kafka(context: Context) -> None:
-    """Apache Kafka has all records after a kill. What it has lost after a power cut does not come back over its own."""
+    """After a power cut, Apache Kafka starts only when the journal has been replayed, and then has all records."""
     ours, whole, cut = start(context), context.topic("whole"), context.topic("cut")
     sent, segment, synced = fill(ours, cut)
     ours_too, _, _ = fill(ours, whole)
     ours.kill()
     os.truncate(segment, synced)
-    theirs = context.brokers.adopt(ApacheKafka({}, ours.data)).start()
-    assert values(theirs.bootstrap, whole) == ours_too
+    theirs = context.brokers.adopt(ApacheKafka({}, ours.data))
+    with contextlib.suppress(RuntimeError):
+        theirs.start()
+    assert theirs.process.poll() and "run-ottla-metadata-rollback-first" in theirs.log.read_text()
+    subprocess.run([ours.binary, "metadata", "rollback", "--override", f"log.dirs={ours.data}"], capture_output=True, timeout=60, check=True)
+    theirs.start()
+    assert values(theirs.bootstrap, whole) == ours_too and values(theirs.bootstrap, cut) == sent
     kcat.kcat("-b", theirs.bootstrap, "-P", "-t", cut, input=b"1000000\n")
     theirs.kill()
     assert not list(ours.data.rglob(MARK))
     ours.start()
-    assert values(ours.bootstrap, cut) == [*sent[:-JOURNALED], 1_000_000]
+    assert values(ours.bootstrap, cut) == [*sent, 1_000_000]

@@ -180,15 +180,23 @@ def one_stop(release: str, is_dynamic: bool, context: Context) -> None:
 
 
 def roll_back_by_image(site: Site) -> None:
-    """Starts Apache Kafka without `hand-back`, as the scripts of Strimzi and Bitnami do."""
+    """Starts Apache Kafka without `hand-back`, as the scripts of Strimzi and Bitnami do. It refuses, and the command still works."""
+    [hand_back] = lines_of("rollback-after-a-cutover")
     for machine in site.machines:
         (machine.data / "__cluster_metadata-0/quorum-state").unlink(missing_ok=True)
+    voter = next(it for it in site.machines if (it.data / "__cluster_metadata-0/raft").exists())
+    voter.serve = ""
+    voter.start()
+    wait_until(lambda: "run-ottla-metadata-rollback-first" in voter.log.read_text(errors="replace"), "the refusal", PATIENCE_S)
+    voter.kill()
+    for machine in site.machines:
+        machine.ottla(hand_back)
     site.start(site.machines)
 
 
 @SUITE.case
 def second_migration(context: Context) -> None:
-    """Three nodes with both roles roll back to Apache Kafka 3.9 without `hand-back`, and migrate again with all that Kafka has added.
+    """Three nodes with both roles roll back to Apache Kafka 3.9, which insists on `hand-back`, and migrate again with what it has added.
     Ottla has refused what that release cannot read."""
     serve, _status = lines_of("offline-cutover")
     site = Site(context, "3.9", has_both_roles=True)

@@ -21,6 +21,7 @@
 //! | `log` | one partition: append, read, retention, truncation, recovery, leader epochs, producer state |
 //! | `segment` | batches with their indexes; a message of format v0 or v1 counts as a batch |
 //! | `checkpoint` | checkpoint files and `partition.metadata` |
+//! | `kafka_barrier` | the entries that keep Apache Kafka from starting where it would miss data |
 //! | `fs` | the file system, with simulated crashes and I/O errors for tests |
 //! | `error`, `lock` | errors of a log; locks that ignore poisoning, which the other crates use as well |
 //! | `own_files` | the table of the files that Ottla adds to a data directory |
@@ -62,6 +63,7 @@ pub mod error;
 pub mod fs;
 pub mod inspect;
 mod journal;
+pub mod kafka_barrier;
 #[doc(hidden)]
 pub mod lock;
 mod log;

@@ -14,6 +14,7 @@ use crate::fs::{
     Entry, EntryKind, Fs, LockError, LockGuard, create_durably, read_small, remove_if_exists,
     write_atomically,
 };
+use crate::kafka_barrier::KafkaBarrier;
 use crate::log_dir::meta_properties::{FILE_NAME, MetaProperties, MetaPropertiesError, Version};
 
 #[doc(hidden)]
@@ -175,8 +176,10 @@ impl LogDir {
         Ok(())
     }
 
-    /// Write the clean shutdown marker, as Kafka's `CleanShutdownFileHandler` does.
+    /// Write the clean shutdown marker, as Kafka's `CleanShutdownFileHandler` does. The segments have all records, so
+    /// Kafka may take the directory.
     pub(crate) fn mark_clean_shutdown(&self, broker_epoch: i64) -> io::Result<()> {
+        KafkaBarrier::Journal.remove(&*self.fs, &self.path)?;
         let text = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
         write_atomically(
             &*self.fs,

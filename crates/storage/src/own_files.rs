@@ -84,6 +84,7 @@ own_files! {
     PENDING_JOURNAL "ottla.journal.*.pending" DataDir LeftOut Nothing "the same for logs that cannot be written";
     DAMAGED_JOURNAL "ottla.journal.*.removed" DataDir LeftOut Warning(DAMAGED_JOURNAL_WARNING) "a damaged journal, as it was found";
     JOURNAL_EXPIRY "ottla.journal.*.expires" DataDir LeftOut Nothing "marks a damaged journal for deletion after 7 days";
+    JOURNAL_BARRIER "run-ottla-metadata-rollback-first" DataDir LeftOut Nothing "an empty directory that keeps Apache Kafka from starting while the journal may have records";
     RETENTION "ottla.retention-checkpoint" DataDir LeftOut Nothing "the state of the retention mode `grace`";
     SCRUB "ottla.scrub-checkpoint" DataDir LeftOut Offsets "the progress of the scrubber";
     RECORDS_LOST "ottla.records-lost" DataDir LeftOut Nothing "why the directory may lack acknowledged records";
@@ -109,6 +110,7 @@ own_files! {
     REMOVED "*.removed" Log LeftOut Nothing "what recovery, a truncation or `ottla log repair` has removed";
     REMOVED_EXPIRY "*.expires" Log LeftOut Nothing "marks a `*.removed` file for deletion after 7 days";
     RAFT "raft" MetadataLog LeftOut Nothing "the directory with the Raft files of a voter";
+    VOTER_BARRIER "run-ottla-metadata-rollback-first.index" MetadataLog Copied Nothing "an empty file that keeps Apache Kafka from starting on a voter's metadata log";
     KAFKA_METADATA "kafka" MetadataLog LeftOut Nothing "the files of Apache Kafka's controller, until a migration or a rollback is complete";
     TRASHED_TOPIC "topic.checkpoint" TrashNote LeftOut Nothing "the partitions and configs of a deleted topic";
     TRASHED_OFFSETS "group-offsets" TrashNote LeftOut Nothing "the offsets that groups had committed for it";

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use ottla_protocol::testing::{Random, rounds, seed};
 
+use ottla_storage::own_files::VOTER_BARRIER;
+
 use super::*;
 
 const IMPORT: &str = "ottla.metadata.import.enable=true";
@@ -265,7 +267,10 @@ fn voters_that_have_only_lost_their_mark_go_on_or_back() {
     has(&nodes[0], &["a"]);
     stop(&mut nodes);
     nodes.iter().for_each(delete_quorum_state);
+    let blocks_kafka = |node: &Node| node.metadata_dir().join(VOTER_BARRIER).exists();
+    assert!(nodes.iter().all(blocks_kafka));
     hand_back(&nodes);
+    assert!(!nodes.iter().any(blocks_kafka));
 }
 
 #[test]

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, TopicId};
 use ottla_storage::fs::{self, Entry, Fs};
+use ottla_storage::kafka_barrier::KafkaBarrier;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -71,6 +72,18 @@ impl QuorumState {
     #[doc(hidden)]
     pub fn path(dir: &Path) -> PathBuf {
         dir.join(NAME)
+    }
+
+    /// Whether `path` is this file in `dir`, or the barrier that a voter puts beside it. Both stay when the log is moved.
+    pub fn is_mark(dir: &Path, path: &Path) -> bool {
+        path == Self::path(dir) || path == KafkaBarrier::Voter.path(dir)
+    }
+
+    /// Remove the file and a voter's barrier durably.
+    pub fn remove(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
+        KafkaBarrier::Voter.remove(fs, dir)?;
+        fs::remove_if_exists(fs, &Self::path(dir))?;
+        fs.sync_dir(dir)
     }
 
     /// Read the file in `dir`; `None` if it does not exist.
@@ -201,7 +214,8 @@ fn read_json(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Value>> {
 
 fn write_json(fs: &dyn Fs, dir: &Path, json: &Value) -> Result<(), QuorumStateError> {
     let path = QuorumState::path(dir);
-    fs::write_atomically(fs, &path, json.to_string().as_bytes())
+    (KafkaBarrier::Voter.remove(fs, dir))
+        .and_then(|()| fs::write_atomically(fs, &path, json.to_string().as_bytes()))
         .map_err(|source| QuorumStateError::Io { path, source })
 }
 

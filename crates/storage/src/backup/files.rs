@@ -37,7 +37,9 @@ pub(super) fn is_metadata(log: &str) -> bool {
 pub(super) fn is_of_no_segment(name: &str) -> bool {
     name == partition_metadata::FILE_NAME
         || name == QUORUM_STATE
-        || own_files::find(Place::Log, name).is_some_and(|it| it.backup == Backup::Copied)
+        || [Place::Log, Place::MetadataLog]
+            .into_iter()
+            .any(|place| own_files::find(place, name).is_some_and(|it| it.backup == Backup::Copied))
         || FileKind::of(Path::new(name)) == FileKind::MetadataSnapshot
 }
 

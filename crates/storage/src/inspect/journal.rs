@@ -10,6 +10,7 @@ use super::verify::{Finding, Remedy, Severity};
 use crate::fs::Fs;
 pub use crate::journal::FILE_NAME;
 use crate::journal::replay::Replay;
+use crate::kafka_barrier::KafkaBarrier;
 use crate::log_dir::CLEAN_SHUTDOWN_FILE;
 
 /// What is wrong with the journal of the data directory `dir`, and which of its batches the segments lack: those of
@@ -64,11 +65,11 @@ pub fn verify(fs: &dyn Fs, dir: &Path, only: Option<&TopicPartition>) -> Vec<Fin
 /// Write the batches in the journal of the data directory `dir` to their segments, as a start does, and empty it. This
 /// has to come before any other repair. No other process may use the directory.
 pub fn replay(fs: &Arc<dyn Fs>, dir: &Path) -> io::Result<()> {
-    let Some(mut replay) = read(&**fs, dir)? else {
-        return Ok(());
-    };
-    replay.run(fs, None, 1)?;
-    replay.finish(&**fs)
+    if let Some(mut replay) = read(&**fs, dir)? {
+        replay.run(fs, None, 1)?;
+        replay.finish(&**fs)?;
+    }
+    KafkaBarrier::Journal.remove(&**fs, dir)
 }
 
 /// The journal, unless a clean shutdown has made it useless.

@@ -8,7 +8,7 @@ use std::path::Path;
 const LAYERS: [&[&str]; 9] = [
     &["error", "lock", "own_files", "platform"],
     &["fs"],
-    &["checkpoint", "segment"],
+    &["checkpoint", "kafka_barrier", "segment"],
     &["log"],
     &["journal"],
     &["log_dir"],

@@ -8,7 +8,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use ottla_protocol::ids::Timestamp;
-use ottla_storage::fs::{EntryKind, Fs, read_small, remove_if_exists, write_atomically};
+use ottla_storage::fs::{EntryKind, Fs, read_small, write_atomically};
+use ottla_storage::kafka_barrier::KafkaBarrier;
 use ottla_storage::own_files::KAFKA_METADATA;
 
 use crate::metadata::quorum_state::QuorumState;
@@ -74,13 +75,12 @@ impl<'a> KafkaFiles<'a> {
         }
         self.move_files(&self.moving, self.dir)?;
         let kept = QuorumState::path(&self.moving);
-        let state = QuorumState::path(self.dir);
         if self.has(&kept)? {
-            self.fs.rename(&kept, &state)?;
+            KafkaBarrier::Voter.remove(self.fs, self.dir)?;
+            self.rename(&kept, &QuorumState::path(self.dir))?;
         } else {
-            remove_if_exists(self.fs, &state)?;
+            QuorumState::remove(self.fs, self.dir)?;
         }
-        self.fs.sync_dir(self.dir)?;
         self.fs.remove_dir(&self.moving)
     }
 
@@ -106,11 +106,11 @@ impl<'a> KafkaFiles<'a> {
         self.fs.sync_dir(self.dir)
     }
 
-    /// All but `quorum-state`.
+    /// All but `quorum-state` and its barrier.
     fn move_files(&self, from: &Path, to: &Path) -> io::Result<()> {
         for entry in self.fs.list(from)? {
             let path = from.join(&entry.name);
-            if entry.kind == EntryKind::File && path != QuorumState::path(from) {
+            if entry.kind == EntryKind::File && !QuorumState::is_mark(from, &path) {
                 self.fs.rename(&path, &to.join(&entry.name))?;
             }
         }

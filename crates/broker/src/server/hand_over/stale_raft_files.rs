@@ -1,8 +1,8 @@
 //! Recognizes the Raft files that a rollback without `ottla metadata hand-back` has left behind.
 //!
-//! Only the voter's mark in `quorum-state` keeps Apache Kafka from starting, and the start scripts of Strimzi and Bitnami
-//! delete that file. Kafka then continues the metadata log, and ignores the Raft files. A voter that started from these
-//! would discard what Kafka has added.
+//! Up to 0.4.0, only the voter's mark in `quorum-state` kept Apache Kafka from starting, and the start scripts of Strimzi
+//! and Bitnami delete that file. Kafka then continues the metadata log, and ignores the Raft files. A voter that
+//! started from these would discard what Kafka has added.
 //!
 //! A missing mark alone proves nothing, because Kafka may never have had a quorum. The evidence is a metadata log that goes
 //! beyond the Raft files. Whatever Kafka has committed is on a majority, so the voters whose Raft files still count cannot

@@ -56,8 +56,7 @@ pub(crate) fn leave_quorum(
     KafkaFiles::new(&**fs, &dir).retire(now).map_err(io)?;
     let kept = set_aside(&**fs, &dir, now).map_err(io)?;
     // Until here Apache Kafka refuses the directory, and the command can be repeated.
-    remove_if_exists(&**fs, &QuorumState::path(&dir)).map_err(io)?;
-    fs.sync_dir(&dir).map_err(io)?;
+    QuorumState::remove(&**fs, &dir).map_err(io)?;
     Ok(kept)
 }
 

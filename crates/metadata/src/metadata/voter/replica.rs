@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
 use ottla_quorum::{Founded, KafkaLog, Origin, SnapshotWriter, StateMachine};
+use ottla_storage::kafka_barrier::KafkaBarrier;
 use ottla_storage::fs::{EntryKind, File, Fs, OpenMode, read_up_to};
 use ottla_storage::inspect::FileKind;
 use tokio::sync::watch;
@@ -239,7 +240,7 @@ impl Replica {
         let (_writing, mut loaded) = (lock(&self.writing), lock(&self.loaded));
         *loaded = None;
         let saved = VoterState::read(&**fs, dir)?;
-        if saved.is_none_or(|saved| saved.last_leader.is_some()) {
+        if saved.is_none_or(|saved| saved.last_leader.is_some()) || !KafkaBarrier::Voter.is_in(&**fs, dir)? {
             self.save(None)?;
         }
         let mut loader = MetadataLoader::new(Arc::new(MetadataImage::new(&self.with.config)));
@@ -471,7 +472,7 @@ pub fn has_records(fs: &dyn Fs, dir: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Move the files of the metadata log in `dir`, except `quorum-state`, to a new subdirectory. Returns that if they have
+/// Move the files of the metadata log in `dir`, except `quorum-state` and its barrier, to a new subdirectory. Returns that if they have
 /// records; otherwise they are deleted.
 pub fn set_aside(fs: &dyn Fs, dir: &Path, now: Timestamp) -> io::Result<Option<PathBuf>> {
     let kept = has_records(fs, dir)?.then(|| dir.join(format!("{REPLACED}{}", now.0)));
@@ -481,7 +482,7 @@ pub fn set_aside(fs: &dyn Fs, dir: &Path, now: Timestamp) -> io::Result<Option<P
     for entry in fs.list(dir)? {
         let path = dir.join(&entry.name);
         match &kept {
-            _ if entry.kind != EntryKind::File || path == QuorumState::path(dir) => {}
+            _ if entry.kind != EntryKind::File || QuorumState::is_mark(dir, &path) => {}
             Some(kept) => fs.rename(&path, &kept.join(&entry.name))?,
             None => fs.remove_file(&path)?,
         }

@@ -1,13 +1,15 @@
 //! The file `quorum-state` of a voter.
 //!
 //! Apache Kafka must not start on the directory of a voter: it would vote with a log that may lack committed entries. So
-//! the file has a `data_version` that Kafka refuses. The votes themselves are in the Raft files.
+//! the file has a `data_version` that Kafka refuses. The start scripts of Strimzi and Bitnami delete it, so a
+//! [`KafkaBarrier`] stands beside it. The votes themselves are in the Raft files.
 
 use std::io;
 use std::path::Path;
 
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_storage::fs::{Fs, write_atomically};
+use ottla_storage::kafka_barrier::KafkaBarrier;
 use serde_json::json;
 
 use crate::metadata::quorum_state::{OF_VOTER, QuorumState};
@@ -58,6 +60,9 @@ pub struct VoterState {
 impl VoterState {
     /// Read the file in the directory `dir` of a metadata log; `None` if that is not a voter's.
     pub fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Self>> {
+        if fs.stat(&QuorumState::path(dir))?.is_none() {
+            return Ok(KafkaBarrier::Voter.is_in(fs, dir)?.then(Self::default));
+        }
         Ok(QuorumState::of_voter(fs, dir)?.map(|json| {
             let leader = json["leaderId"].as_u64().and_then(|id| id.try_into().ok());
             Self {
@@ -87,6 +92,12 @@ impl VoterState {
                 "restore": recovery.is_restore,
             });
         }
-        write_atomically(fs, &QuorumState::path(dir), json.to_string().as_bytes())
+        write_atomically(fs, &QuorumState::path(dir), json.to_string().as_bytes())?;
+        // After the file, because a barrier alone is taken for a voter's state without a recovery.
+        if !KafkaBarrier::Voter.is_in(fs, dir)? {
+            KafkaBarrier::Voter.create(fs, dir)?;
+            fs.sync_dir(dir)?;
+        }
+        Ok(())
     }
 }

@@ -92,6 +92,7 @@ pub fn verify_dir(fs: &dyn Fs, dir: &Path, threads: usize) -> io::Result<DirRepo
                 links.extend(entry.is_link.then_some(path));
             }
             DirName::Deleted => report.add_warning(path, "a deleted log, not yet removed"),
+            DirName::Other if entry.name == own_files::JOURNAL_BARRIER => {}
             DirName::Other if report.findings.iter().any(|found| found.path == path) => {}
             DirName::Other => report.add_warning(path, "belongs to no topic"),
         }

@@ -28,6 +28,7 @@ use crate::journal::FILE_NAME;
 use crate::journal::format::Entry;
 use crate::journal::replay::Replay;
 use crate::journal::ring::{MIN_SIZE, Place, Ring, file_size};
+use crate::kafka_barrier::KafkaBarrier;
 use crate::lock::order::Rank;
 use crate::lock::{lock, try_lock};
 use crate::log::Log;
@@ -357,15 +358,18 @@ impl Journal {
         if size == 0 || self.has_unreplayed_entries() || self.failure.error().is_some() {
             return Ok(None);
         }
-        if fs.stat(&self.path)?.is_some_and(|stat| stat.len == size) {
-            let ring = Ring::open(fs, &self.path, size)?;
-            // A killed broker may have given it its name.
-            fs.sync_dir(self.dir())?;
-            return Ok(Some(ring));
-        }
         let is_wanted = || self.size.load(Ordering::Relaxed) > 0;
-        let create = || Ring::create(fs, &self.path, size, &is_wanted);
-        take_space(size).then(create).transpose()
+        let ring = if fs.stat(&self.path)?.is_some_and(|stat| stat.len == size) {
+            Ring::open(fs, &self.path, size)?
+        } else if take_space(size) {
+            Ring::create(fs, &self.path, size, &is_wanted)?
+        } else {
+            return Ok(None);
+        };
+        KafkaBarrier::Journal.create(fs, self.dir())?;
+        // Also for the ring: a killed broker may have given it its name.
+        fs.sync_dir(self.dir())?;
+        Ok(Some(ring))
     }
 
     /// Sync the segments of all entries so far, and free their room.
