@@ -12,9 +12,9 @@
 //! offsets. `replication-offset-checkpoint`: high watermarks. `cleaner-offset-checkpoint`: start of the dirty part of
 //! compacted logs. Files are replaced atomically by rename.
 //!
-//! One wrong bit in a log start offset would delete records on all replicas. So that file has each entry a second time,
-//! with `##` after the topic, and the lower offset counts. No topic has such a name, so Apache Kafka ignores these lines.
-//! It also drops them when it writes the file, so they cannot hold back a start that it has moved.
+//! Some offsets do harm if one wrong bit raises them ([`WITH_COPIES`]). Their files have each entry a second time, with
+//! `##` after the topic, and the lower offset counts. No topic has such a name, so Apache Kafka ignores these lines. It
+//! also drops them when it writes the file, so they cannot hold back an offset that it has moved.
 
 pub mod lost_records;
 pub mod partition_metadata;
@@ -37,6 +37,10 @@ pub(crate) const LOG_START_FILE: &str = "log-start-offset-checkpoint";
 pub(crate) const HIGH_WATERMARK_FILE: &str = "replication-offset-checkpoint";
 /// `cleaner-offset-checkpoint`
 pub(crate) const CLEANER_FILE: &str = "cleaner-offset-checkpoint";
+
+/// A raised log start offset deletes records on all replicas. A raised high watermark lets consumers and compaction use
+/// uncommitted records. Below a raised cleaner offset, tombstones are removed without the values that they delete.
+const WITH_COPIES: [&str; 3] = [LOG_START_FILE, HIGH_WATERMARK_FILE, CLEANER_FILE];
 
 const VERSION: &str = "0";
 /// Follows the topic in the copy of an entry. One wrong bit could turn a single character into a part of a valid name.
@@ -149,7 +153,7 @@ pub(crate) fn write_offsets(
     file: &str,
     offsets: &Offsets,
 ) -> io::Result<()> {
-    let marks: &[&str] = if file == LOG_START_FILE {
+    let marks: &[&str] = if WITH_COPIES.contains(&file) {
         &["", COPY_MARK]
     } else {
         &[""]
@@ -185,7 +189,7 @@ pub fn parse_offsets(bytes: &[u8]) -> Result<Offsets, CheckpointError> {
     }
     if !copies.is_empty() && copies != offsets {
         tracing::warn!(
-            "the entries of {LOG_START_FILE} differ from their copies, using the lower offsets"
+            "the entries of an offset checkpoint differ from their copies, using the lower offsets"
         );
         keep_confirmed(&mut offsets, &copies);
     }
@@ -234,14 +238,20 @@ mod tests {
     }
 
     #[test]
-    fn no_wrong_bit_raises_a_log_start_offset() {
+    fn no_wrong_bit_raises_an_offset_that_removes_records() {
+        for file in [LOG_START_FILE, HIGH_WATERMARK_FILE, CLEANER_FILE] {
+            flip_each_bit(file);
+        }
+    }
+
+    fn flip_each_bit(file: &str) {
         let dir = tempfile::tempdir().unwrap();
         let all = [(tp("b", 0), 100), (tp("b", 2), 7), (tp("c", 1), 53)];
         for count in 1..=all.len() {
             let entries = all[..count].iter();
             let offsets = Offsets::from_iter(entries.map(|(tp, at)| (tp.clone(), Offset(*at))));
-            write_offsets(&OsFs, dir.path(), LOG_START_FILE, &offsets).unwrap();
-            let intact = std::fs::read(dir.path().join(LOG_START_FILE)).unwrap();
+            write_offsets(&OsFs, dir.path(), file, &offsets).unwrap();
+            let intact = std::fs::read(dir.path().join(file)).unwrap();
             for bit in 0..intact.len() * 8 {
                 let mut damaged = intact.clone();
                 damaged[bit / 8] ^= 1 << (bit % 8);

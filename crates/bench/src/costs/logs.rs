@@ -82,7 +82,8 @@ pub(super) fn compaction(run: &Run<'_>) -> Result<Vec<f64>> {
     let checkpoint = node.data.join("cleaner-offset-checkpoint");
     let count_compacted = || {
         let text = std::fs::read_to_string(&checkpoint).unwrap_or_default();
-        text.matches("bench-costs-").count()
+        let entries = text.lines().filter(|line| !line.contains("##"));
+        entries.filter(|line| line.starts_with("bench-costs-")).count()
     };
     let cpu = node.cpu(|| {
         for (topic, _) in topics(run.size) {

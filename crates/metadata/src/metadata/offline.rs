@@ -196,7 +196,7 @@ fn check_topics(
         let topic = image.topics.by_name(&partition.topic);
         let registration = topic.and_then(|topic| topic.partition(partition.partition));
         let what = match (topic, log.topic_id) {
-            (Some(topic), Some(id)) if id != topic.id() => format!(
+            (Some(topic), Some(id)) if !ottla_storage::partition_metadata::belongs_to(id, topic.id()) => format!(
                 "belongs to topic id {id}, but the topic of that name has {}: it will be renamed as a stray at the next start",
                 topic.id()
             ),

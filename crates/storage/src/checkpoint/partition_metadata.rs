@@ -32,6 +32,16 @@ pub fn parse(text: &str) -> Option<TopicId> {
     (version.trim() == "0" && !id.is_nil()).then_some(TopicId(id))
 }
 
+/// Whether a log whose file has the id `found` belongs to the topic with the id `topic`.
+///
+/// One wrong bit changes one character, which holds six bits of the id. Two random ids are never that close, so such a file
+/// is damaged. Taking it for that of a deleted topic would replace the log by an empty one.
+pub fn belongs_to(found: TopicId, topic: TopicId) -> bool {
+    let is_random = topic.0.get_variant() == uuid::Variant::RFC4122;
+    let wrong_bits = (found.0.as_u128() ^ topic.0.as_u128()).count_ones();
+    found == topic || is_random && wrong_bits <= 6
+}
+
 /// Read the topic id of the log in `dir`, if it has one. A file that was not written to its end counts as missing: a
 /// power failure leaves it if the file was never synced.
 pub(crate) fn read(fs: &dyn Fs, dir: &Path) -> Result<Option<TopicId>, OpenError> {
@@ -61,8 +71,8 @@ fn is_unfinished(bytes: &[u8]) -> bool {
     written.len() < whole.len() && whole.as_bytes().starts_with(head)
 }
 
-/// Check that the topic id `found` in `dir` is the expected one, or write it if there is none. Returns the id, and
-/// whether it was written and must be synced.
+/// Check that the topic id `found` in `dir` is the expected one, or write it if there is none or it is damaged.
+/// Returns the id, and whether it was written and must be synced.
 pub(crate) fn check(
     fs: &dyn Fs,
     dir: &Path,
@@ -70,12 +80,15 @@ pub(crate) fn check(
     expected: Option<TopicId>,
 ) -> Result<(Option<TopicId>, bool), OpenError> {
     match (found, expected) {
-        (Some(found), Some(expected)) if found != expected => Err(OpenError::TopicId {
+        (Some(found), Some(expected)) if !belongs_to(found, expected) => Err(OpenError::TopicId {
             dir: dir.to_owned(),
             found,
             expected,
         }),
-        (None, Some(expected)) => {
+        (_, Some(expected)) if found != Some(expected) => {
+            if let Some(found) = found {
+                tracing::warn!(dir = %dir.display(), %found, %expected, "correcting the damaged topic id in {FILE_NAME}");
+            }
             write(fs, dir, expected).map_err(|error| OpenError::Io {
                 dir: dir.to_owned(),
                 error,
@@ -120,6 +133,24 @@ mod tests {
             assert!(is_unfinished(&[&text[..len], &[0; 43]].concat()));
         }
         assert!(!is_unfinished(&text) && !is_unfinished(b"version: 1\n"));
+    }
+
+    #[test]
+    fn no_wrong_bit_gives_a_log_to_another_topic() {
+        let topic = TopicId(uuid::Uuid::new_v4());
+        assert!(!belongs_to(TopicId(uuid::Uuid::new_v4()), topic));
+        let dir = tempfile::tempdir().unwrap();
+        let fs = crate::fs::OsFs;
+        for bit in 0..format(topic).len() * 8 {
+            let mut damaged = format(topic).into_bytes();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            std::fs::write(dir.path().join(FILE_NAME), damaged).unwrap();
+            // An invalid file keeps the log closed.
+            if let Ok(found) = read(&fs, dir.path()) {
+                check(&fs, dir.path(), found, Some(topic)).unwrap();
+                assert_eq!(read(&fs, dir.path()).unwrap(), Some(topic), "bit {bit}");
+            }
+        }
     }
 
     #[test]

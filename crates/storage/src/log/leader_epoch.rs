@@ -8,19 +8,26 @@
 //! ```
 //!
 //! Epochs and start offsets are both ascending.
+//!
+//! One wrong bit would make followers truncate committed records, and hide remote segments. The format has no room for a
+//! checksum, so the CRC-32C of the file is in its extended attribute `user.ottla.crc`. Apache Kafka replaces the file, and
+//! the attribute with it. A file without one is taken as it is.
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_protocol::record::batch::crc32c;
 
 use crate::checkpoint::{CheckpointError, format_checkpoint, parse_checkpoint};
-use crate::fs::{Fs, OpenMode, read_small, temporary, write_all_at, write_atomically};
+use crate::fs::{File, Fs, OpenMode, read_small, temporary, write_all_at};
 
 /// File name in the log's directory.
 pub const FILE_NAME: &str = "leader-epoch-checkpoint";
 /// Larger files are rejected. This is enough for 1.6 million leader changes.
 const MAX_FILE: usize = 64 << 20;
+const CRC_ATTRIBUTE: &str = "user.ottla.crc";
 
 /// The first offset of a leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,22 +48,35 @@ impl LeaderEpochs {
     /// Read the checkpoint of the log in `dir`. The result is empty if the file does not exist. A corrupt file is an
     /// error of kind `InvalidData`; the caller then rebuilds the epochs from the batches.
     pub(crate) fn load(fs: &dyn Fs, dir: &Path) -> io::Result<Self> {
-        let Some(bytes) = read_small(fs, &dir.join(FILE_NAME), MAX_FILE)? else {
+        let path = dir.join(FILE_NAME);
+        let Some(bytes) = read_small(fs, &path, MAX_FILE)? else {
             return Ok(Self::default());
         };
+        let mut crc = [0; 4];
+        let found = (fs.open(&path, OpenMode::Read)?).read_attribute(CRC_ATTRIBUTE, &mut crc);
+        if found.is_ok() && crc != crc32c(&bytes).to_be_bytes() {
+            let what = format!("{} has a wrong checksum", path.display());
+            return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+        }
         Self::parse(&bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
     /// Replace the checkpoint of the log in `dir` atomically, and sync it.
     pub(crate) fn save(&self, fs: &dyn Fs, dir: &Path) -> io::Result<()> {
-        write_atomically(fs, &dir.join(FILE_NAME), &self.format())
+        self.write_temporary(fs, dir)?.sync_data()?;
+        Self::rename_temporary(fs, dir)?;
+        fs.sync_dir(dir)
     }
 
     /// Write the checkpoint to a temporary file, without a sync. Once that is on disk, [`Self::rename_temporary`] renames
     /// it.
-    pub(crate) fn write_temporary(&self, fs: &dyn Fs, dir: &Path) -> io::Result<()> {
+    pub(crate) fn write_temporary(&self, fs: &dyn Fs, dir: &Path) -> io::Result<Arc<dyn File>> {
         let file = fs.open(&temporary(&dir.join(FILE_NAME)), OpenMode::Truncate)?;
-        write_all_at(&*file, &[&self.format()], 0)
+        let bytes = self.format();
+        write_all_at(&*file, &[&bytes], 0)?;
+        // Not every file system has extended attributes.
+        let _optional = file.write_attribute(CRC_ATTRIBUTE, &crc32c(&bytes).to_be_bytes());
+        Ok(file)
     }
 
     /// Rename the file of [`Self::write_temporary`] to its final name. The caller syncs the directory.
@@ -218,6 +238,22 @@ mod tests {
         assert_eq!(list(&cache), [(1, 0), (5, 10)]);
         assert!(cache.assign(LeaderEpoch(1), Offset(12)));
         assert_eq!(list(&cache), [(1, 12)]);
+    }
+
+    #[test]
+    fn no_wrong_bit_goes_unnoticed() {
+        let dir = tempfile::tempdir().unwrap();
+        let fs = crate::fs::OsFs;
+        let saved = epochs(&[(1, 0), (3, 1042)]);
+        saved.save(&fs, dir.path()).unwrap();
+        assert_eq!(LeaderEpochs::load(&fs, dir.path()).unwrap(), saved);
+        for bit in 0..saved.format().len() * 8 {
+            let mut damaged = saved.format();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            std::fs::write(dir.path().join(FILE_NAME), damaged).unwrap();
+            let error = LeaderEpochs::load(&fs, dir.path()).unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::InvalidData, "bit {bit}");
+        }
     }
 
     #[test]
