@@ -963,3 +963,15 @@ async fn a_trim_survives_a_wrong_bit_in_its_checkpoint_and_so_do_the_other_recor
     shell.address = broker.addr().to_string();
     assert_eq!(shell.ok("ottla consume t").await.lines().count(), 900);
 }
+
+#[tokio::test]
+async fn an_internal_topic_is_created_only_with_the_configs_that_it_needs() {
+    let broker = TestBroker::start_with(&[]).await;
+    let shell = Shell::new(&broker);
+    let create = "ottla topic create __transaction_state";
+    let wrong = format!("{create} -c cleanup.policy=delete");
+    shell.fails(&wrong, 1, "needs cleanup.policy=compact").await;
+    shell.ok(create).await;
+    let described = shell.ok("ottla topic describe __transaction_state").await;
+    assert!(described.contains("compact"), "{described}");
+}

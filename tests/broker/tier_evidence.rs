@@ -372,7 +372,8 @@ fn a_backup_brings_back_deleted_remote_segments_or_is_refused() {
     let folder = backups.path().display();
     node.offline(&format!("backup {folder}")).unwrap();
     node.ask("topic delete deleted", "").unwrap();
-    node.ask("topic trim trimmed --before end --execute", "").unwrap();
+    node.ask("topic trim trimmed --before end --execute", "")
+        .unwrap();
     until("both topics to give up their segments", || {
         let report = node.offline("remote verify");
         report.is_ok_and(|it| it.contains(": 0 segments"))
@@ -409,7 +410,9 @@ fn a_brokers_backup_is_checked_without_the_metadata_of_its_remote_segments() {
     fill(&nodes, "t", 3);
     let backups = TempDir::new().unwrap();
     let folder = backups.path().display();
-    let printed = nodes[0].offline(&format!("backup {folder} --json")).unwrap();
+    let printed = nodes[0]
+        .offline(&format!("backup {folder} --json"))
+        .unwrap();
     let printed: Value = serde_json::from_str(printed.lines().next().unwrap()).unwrap();
     let backup = Path::new(printed["backup"].as_str().unwrap());
     nodes.iter_mut().for_each(Node::kill);
@@ -423,4 +426,20 @@ fn a_brokers_backup_is_checked_without_the_metadata_of_its_remote_segments() {
     fs::remove_dir_all(tier.path().join(format!("t-{id}"))).unwrap();
     let refusal = nodes[0].offline(&restore).unwrap_err();
     assert!(refusal.contains("t-0, offsets 0 to"), "{refusal}");
+}
+
+#[test]
+fn compaction_as_the_default_in_the_file_leaves_a_tiered_topic_online() {
+    let tier = TempDir::new().unwrap();
+    let mut nodes = [single(&tier)];
+    fill(&nodes, "t", 1);
+    nodes[0].stop();
+    nodes[0].set("log.cleanup.policy=compact");
+    start(&mut nodes);
+    has_all_records(&nodes[0], "t");
+    nodes[0].ask("produce t", "without a key\n").unwrap();
+    until("a warning", || {
+        let status = nodes[0].ask("cluster status", "");
+        status.is_ok_and(|it| it.contains("topic t has an invalid config"))
+    });
 }

@@ -55,7 +55,7 @@ pub mod snapshot;
 pub mod testing;
 #[doc(hidden)]
 pub mod tier_metadata;
-pub mod topic_defaults;
+pub mod topic_validation;
 pub mod voter;
 
 pub use crate::config::topic_name;

@@ -83,7 +83,9 @@ pub(super) fn compaction(run: &Run<'_>) -> Result<Vec<f64>> {
     let count_compacted = || {
         let text = std::fs::read_to_string(&checkpoint).unwrap_or_default();
         let entries = text.lines().filter(|line| !line.contains("##"));
-        entries.filter(|line| line.starts_with("bench-costs-")).count()
+        entries
+            .filter(|line| line.starts_with("bench-costs-"))
+            .count()
     };
     let cpu = node.cpu(|| {
         for (topic, _) in topics(run.size) {

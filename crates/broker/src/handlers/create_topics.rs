@@ -14,7 +14,9 @@ use ottla_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use super::mutation_quota::QuotaLimitedController;
 use super::outcomes::by_name;
-use super::{Errors, Handler, ThrottleTime, denied, mirror_topics, undelete_topic};
+use super::{
+    Errors, Handler, ThrottleTime, denied, mirror_topics, protected_topics, undelete_topic,
+};
 use crate::broker::Broker;
 use crate::client_usage::Client;
 use crate::request::RequestContext;
@@ -60,6 +62,7 @@ impl Handler for CreateTopics {
             .retain(|topic| denied.binary_search(&topic.name).is_err());
         let mirrors = mirror_topics::refuse_creation(broker, context, &mut request);
         let returning = undelete_topic::take_topics(&mut request);
+        let protected = protected_topics::refuse_creation(broker, context, &mut request);
         let validate_only = request.validate_only;
         let topics = request.topics.iter();
         let names: Vec<_> = topics.map(|topic| topic.name.clone()).collect();
@@ -72,6 +75,7 @@ impl Handler for CreateTopics {
             CreateTopicsResponse::default().with_topics(stopped.collect())
         });
         response.topics.extend(mirrors);
+        response.topics.extend(protected);
         for topic in &returning {
             let controller = limited.client();
             let result = undelete_topic::create(broker, context, controller, topic, validate_only);

@@ -8,12 +8,18 @@ use std::collections::BTreeMap;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
+use ottla_protocol::messages::create_topics_request::CreatableTopic;
+use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
 use ottla_protocol::messages::delete_topics_response::DeletableTopicResult;
-use ottla_protocol::messages::{CreatePartitionsRequest, DeleteTopicsRequest, TopicName};
+use ottla_protocol::messages::{
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, TopicName,
+};
 
 use crate::broker::Broker;
+use crate::coordinator::internal_topic::config;
 use crate::metadata::controller::RequestedConfig;
 use crate::metadata::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use crate::metadata::topic_validation::{Effective, Refusal, validate};
 use crate::metadata::{internal_topic, schema_topic, tier_metadata};
 use crate::request::RequestContext;
 
@@ -112,7 +118,7 @@ pub(super) fn check_configs(
     configs: &[RequestedConfig<'_>],
     is_incremental: bool,
 ) -> Result<(), String> {
-    if is_forced(context) || !internal_topic::has_config_rules(broker.config(), topic) {
+    if !internal_topic::is_of_brokers(broker.config(), topic) {
         return Ok(());
     }
     let image = broker.metadata().image();
@@ -131,5 +137,62 @@ pub(super) fn check_configs(
             None => altered.remove(name),
         };
     }
-    internal_topic::check_configs(&image, broker.config(), topic, &altered)
+    let defaults = image.configs.layers(broker.config(), &());
+    let before = Effective::new(current, defaults);
+    let verdict = validate(topic, Some(before), Effective::new(&altered, defaults));
+    unless_forced(context, verdict)
+}
+
+/// As [`refuse_deletion`], for new topics. That of a coordinator gets the configs that it needs and the request lacks.
+pub(super) fn refuse_creation(
+    broker: &Broker,
+    context: &RequestContext<'_>,
+    request: &mut CreateTopicsRequest,
+) -> Vec<CreatableTopicResult> {
+    let mut refused = Vec::new();
+    request.topics.retain_mut(|topic| {
+        let Err(message) = prepare_creation(broker, context, topic) else {
+            return true;
+        };
+        let result = CreatableTopicResult::default()
+            .with_name(topic.name.clone())
+            .with_error_code(ResponseError::InvalidConfig.code());
+        refused.push(result.with_error_message(Some(message.into())));
+        false
+    });
+    refused
+}
+
+fn prepare_creation(
+    broker: &Broker,
+    context: &RequestContext<'_>,
+    topic: &mut CreatableTopic,
+) -> Result<(), String> {
+    let image = broker.metadata().image();
+    if !internal_topic::is_of_brokers(broker.config(), &topic.name)
+        || image.topics.by_name(&topic.name).is_some()
+    {
+        return Ok(());
+    }
+    for (name, value) in internal_topic::required_configs(&topic.name) {
+        if topic.configs.iter().all(|it| &*it.name != *name) {
+            topic.configs.push(config(name, value));
+        }
+    }
+    let given = topic.configs.iter();
+    let given = given.filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string())));
+    let mut own = BTreeMap::from_iter(given);
+    tier_metadata::correct(&topic.name, &mut own);
+    let effective = Effective::new(&own, image.configs.layers(broker.config(), &()));
+    unless_forced(context, validate(&topic.name, None, effective))
+}
+
+fn unless_forced(context: &RequestContext<'_>, verdict: Result<(), Refusal>) -> Result<(), String> {
+    match verdict {
+        Err(Refusal::Invalid(reason)) => Err(reason),
+        Err(Refusal::BreaksInternalTopic(reason)) if !is_forced(context) => {
+            Err(internal_topic::refusal(&reason))
+        }
+        _ => Ok(()),
+    }
 }

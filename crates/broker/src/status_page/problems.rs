@@ -28,7 +28,7 @@ use crate::config::{BrokerConfig, schema_validation};
 use crate::lock::lock;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::image::acls::DENY;
-use crate::metadata::internal_topic;
+use crate::metadata::{internal_topic, topic_validation};
 use crate::security::authorizer::AclParts;
 use crate::telemetry::events::EventLog;
 use crate::telemetry::events::words::{first_of, shortened};
@@ -68,6 +68,7 @@ impl Collect for Pages {
         let cluster = self.cluster(&broker, false);
         found.extend(cluster.compare_registrations());
         found.extend(internal_topic::problems(&cluster.image, broker.config()));
+        found.extend(topic_validation::problems(&cluster.image, broker.config()));
         broker.find_failing_clients(&cluster.image, found);
         of_events(&broker.telemetry().events, &cluster.image, found);
         match found.purpose {

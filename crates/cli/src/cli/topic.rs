@@ -23,8 +23,7 @@ use super::place::{self, Place};
 use super::retention_change::{Alteration, check_harmless};
 use super::table::{Table, report};
 use crate::client::{
-    Client, ClientError, OffsetQuery, broker_ids, check, is_unknown, topic_name,
-    topic_partition,
+    Client, ClientError, OffsetQuery, broker_ids, check, is_unknown, topic_name, topic_partition,
 };
 use crate::cluster_health::ExpiredRecords;
 use crate::metadata::internal_topic;

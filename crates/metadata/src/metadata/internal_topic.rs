@@ -48,7 +48,8 @@ fn coordinator_topic(name: &str) -> Option<CoordinatorTopic> {
     Some(CoordinatorTopic { keys, content })
 }
 
-fn refusal(reason: &str) -> String {
+/// Adds to a reason how the change can be forced.
+pub fn refusal(reason: &str) -> String {
     format!(
         "{reason}. To do it anyway, add --force to `ottla topic`, or set client.id={FORCING_CLIENT_ID} in another tool."
     )
@@ -73,40 +74,34 @@ pub fn check_deletion(topic: &str) -> Result<(), String> {
     })
 }
 
-/// Whether [`check_configs`] refuses anything for this topic.
-pub fn has_config_rules(config: &BrokerConfig, topic: &str) -> bool {
-    is_of_brokers(config, topic)
-}
-
 /// Whether the brokers keep their own state in this topic. Kafka calls only those of its coordinators internal.
 #[doc(hidden)]
 pub fn is_of_brokers(config: &BrokerConfig, topic: &str) -> bool {
     is_internal(topic) || topic == ottla_tiering::record::TOPIC || config.is_schema_topic(topic)
 }
 
-/// Refuse to give a topic the `altered` configs in place of its own. A fault that it has already prevents no other change.
-pub fn check_configs(
-    image: &MetadataImage,
-    config: &BrokerConfig,
-    topic: &str,
-    altered: &Configs,
-) -> Result<(), String> {
-    if !has_config_rules(config, topic) {
-        return Ok(());
+/// The configs that a client's request to create the topic of a coordinator gets, unless it has other values for them.
+pub fn required_configs(topic: &str) -> &'static [(&'static str, &'static str)] {
+    match topic {
+        OFFSETS_TOPIC | TRANSACTIONS_TOPIC => &[(POLICY, "compact")],
+        SHARE_STATE_TOPIC => &[(POLICY, "delete"), ("retention.ms", "-1")],
+        _ => &[],
     }
-    let current = image.configs.topic(topic);
-    let is_changed = |key: &str| current.get(key) != altered.get(key);
-    let effective = topic_config(&image.configs.layers(config, altered));
-    let mut faults = retention_faults(topic, &effective, altered);
-    faults.extend(write_faults(altered));
-    let fault = faults.into_iter().find(|(key, _)| is_changed(key));
-    fault.map_or(Ok(()), |(_, need)| {
-        Err(refusal(&format!("The internal topic {topic} needs {need}")))
-    })
+}
+
+/// The configs that break a topic of the brokers, each with what it needs instead.
+pub(super) fn faults(
+    topic: &str,
+    effective: &TopicConfig,
+    own: &Configs,
+) -> Vec<(&'static str, String)> {
+    let mut faults = retention_faults(topic, effective, own);
+    faults.extend(write_faults(own));
+    faults
 }
 
 /// The configs by which the topic of a coordinator loses records or is never cleaned, each with what it needs instead.
-pub(super) fn retention_faults(
+fn retention_faults(
     topic: &str,
     effective: &TopicConfig,
     own: &Configs,
@@ -280,72 +275,6 @@ mod tests {
             image.replay(&record.into()).unwrap();
         }
         image
-    }
-
-    fn check(topic: &str, current: &str, altered: &str) -> Result<(), String> {
-        check_configs(
-            &image(topic, 1, current),
-            &BrokerConfig::default(),
-            topic,
-            &configs(altered),
-        )
-    }
-
-    #[test]
-    fn configs_that_lose_or_refuse_records_are_refused() {
-        for (topic, current, change) in [
-            (OFFSETS_TOPIC, COMPACT, "cleanup.policy=delete"),
-            (OFFSETS_TOPIC, COMPACT, "cleanup.policy=compact,delete"),
-            (OFFSETS_TOPIC, COMPACT, "cleanup.policy="),
-            (OFFSETS_TOPIC, COMPACT, "max.message.bytes=100"),
-            (OFFSETS_TOPIC, COMPACT, "ottla.delivery.delay.ms=5"),
-            (OFFSETS_TOPIC, "", "retention.ms=1000"),
-            (TRANSACTIONS_TOPIC, COMPACT, "cleanup.policy=delete"),
-            (SHARE_STATE_TOPIC, UNLIMITED, COMPACT),
-            (SHARE_STATE_TOPIC, UNLIMITED, "retention.ms=1000"),
-            (SHARE_STATE_TOPIC, UNLIMITED, "retention.bytes=1000"),
-            (
-                ottla_tiering::record::TOPIC,
-                "",
-                "confluent.value.schema.validation=true",
-            ),
-        ] {
-            let refusal = check(topic, current, &format!("{current} {change}")).unwrap_err();
-            let (key, _) = change.split_once('=').unwrap();
-            assert!(
-                refusal.contains(key) && refusal.contains("--force"),
-                "{refusal}"
-            );
-            assert_eq!(check("orders", current, change), Ok(()));
-        }
-        assert!(check(OFFSETS_TOPIC, COMPACT, "segment.ms=1000").is_err());
-        assert!(check(SHARE_STATE_TOPIC, UNLIMITED, "cleanup.policy=delete").is_err());
-    }
-
-    #[test]
-    fn the_usual_changes_and_repairs_are_accepted() {
-        for change in [
-            "retention.ms=1000 retention.bytes=1000",
-            "segment.bytes=1048576 segment.ms=1000 min.cleanable.dirty.ratio=0.01 delete.retention.ms=1000",
-            "min.insync.replicas=2 unclean.leader.election.enable=true compression.type=lz4",
-            "max.message.bytes=1000000 leader.replication.throttled.replicas=*",
-        ] {
-            assert_eq!(
-                check(OFFSETS_TOPIC, COMPACT, &format!("{COMPACT} {change}")),
-                Ok(())
-            );
-        }
-        let broken = "cleanup.policy=delete max.message.bytes=100";
-        for change in [
-            COMPACT,
-            "max.message.bytes=2000000",
-            "min.insync.replicas=2",
-        ] {
-            assert_eq!(
-                check(OFFSETS_TOPIC, broken, &format!("{broken} {change}")),
-                Ok(())
-            );
-        }
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! The rules for the topic `_schemas` while the schema registry is on. Without that topic, no record that names a schema
 //! can be decoded any more.
 
+use std::collections::BTreeMap;
+
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_schema::TOPIC;
@@ -10,7 +12,7 @@ use super::image::MetadataImage;
 use crate::config::{BrokerConfig, topic_key};
 
 /// The topic must have this config of its own, so that no default of the cluster applies.
-pub const POLICY: &str = "cleanup.policy";
+const POLICY: &str = "cleanup.policy";
 /// The only values that these configs may have.
 const REQUIRED: [(&str, &str); 3] = [
     (POLICY, "compact"),
@@ -45,8 +47,18 @@ pub fn creatable(config: &BrokerConfig) -> CreatableTopic {
         .with_configs(configs.collect())
 }
 
+/// Refuse a change of the topic's own configs that sets a wrong value or removes a right one.
+pub(super) fn check_change(
+    current: &BTreeMap<String, String>,
+    altered: &BTreeMap<String, String>,
+) -> Result<(), String> {
+    let names = REQUIRED.into_iter().map(|(name, _)| name);
+    (names.filter(|name| current.get(*name) != altered.get(*name)))
+        .try_for_each(|name| check_config(name, altered.get(name).map(String::as_str)))
+}
+
 /// Refuse a value for one of the topic's configs. `None` stands for the removal of the config.
-pub fn check_config(name: &str, value: Option<&str>) -> Result<(), String> {
+fn check_config(name: &str, value: Option<&str>) -> Result<(), String> {
     let parse = |text: &str| topic_key(name)?.parse(text).ok();
     match REQUIRED.iter().find(|(required, _)| *required == name) {
         Some((_, wanted)) if value.map_or(name == POLICY, |it| parse(it) != parse(wanted)) => {

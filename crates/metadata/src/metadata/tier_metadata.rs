@@ -70,7 +70,7 @@ pub fn correct(topic: &str, configs: &mut BTreeMap<String, String>) {
 }
 
 /// Refuse a change of the configs of `topic` if it is this topic, and the change sets a wrong value or removes a right one.
-pub(crate) fn check_change(
+pub(super) fn check_change(
     topic: &str,
     current: &BTreeMap<String, String>,
     altered: &BTreeMap<String, String>,

@@ -530,7 +530,10 @@ impl PartitionManager {
     fn rules(&self, image: &MetadataImage, topic: &str) -> TopicRules {
         let own = &*tiering::safe_configs(topic, image.configs.topic(topic));
         let layers = image.configs.layers(&self.config, own);
-        let mut rules = TopicRules::new(&topic_config(&layers), &self.config);
+        let mut rules = TopicRules::new(
+            &tiering::safe_defaults(own, topic_config(&layers)),
+            &self.config,
+        );
         rules.mirror = Mirror::of(own).map(Arc::new);
         rules.schema_validation = crate::config::schema_validation::of(own);
         // The source decides what expires. The retention that was copied from it may be out of date.

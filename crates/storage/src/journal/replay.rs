@@ -443,7 +443,9 @@ impl Replay {
         }
         // A topic id that cannot be read is reported when the log is opened.
         let found = partition_metadata::read(fs, &dir).ok().flatten();
-        if found.is_some_and(|found| !partition_metadata::belongs_to(found, segment.topic_id)) && !segment.topic_id.0.is_nil() {
+        if found.is_some_and(|found| !partition_metadata::belongs_to(found, segment.topic_id))
+            && !segment.topic_id.0.is_nil()
+        {
             return Ok(Target::Obsolete);
         }
         // Its name is synced before the journal gives up its first batch.

@@ -286,7 +286,10 @@ impl Log {
     /// Write changed leader epochs to a temporary file, without a sync.
     pub(crate) fn write_temporary_epochs(&mut self) -> Result<(), AppendError> {
         if self.disk.has_unsaved_epochs() {
-            let written = self.epochs.write_temporary(&*self.fs, &self.dir.get()).map(drop);
+            let written = self
+                .epochs
+                .write_temporary(&*self.fs, &self.dir.get())
+                .map(drop);
             written.map_err(|error| self.fail(error))?;
         }
         Ok(())

@@ -351,7 +351,10 @@ fn high_watermarks_survive_a_restart_but_not_a_deletion() {
     drop(logs);
     let text = std::fs::read_to_string(dir.path().join("replication-offset-checkpoint")).unwrap();
     let max = i64::MAX;
-    assert_eq!(text, format!("0\n4\nt 0 4\nt 1 {max}\nt## 0 4\nt## 1 {max}\n"));
+    assert_eq!(
+        text,
+        format!("0\n4\nt 0 4\nt 1 {max}\nt## 0 4\nt## 1 {max}\n")
+    );
     let (logs, _) = start(&[dir.path()]);
     let log = |index| logs.get(&tp("t", index)).unwrap();
     assert_eq!(logs.high_watermark(&log(0)), Offset(4));

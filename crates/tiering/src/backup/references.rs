@@ -40,9 +40,14 @@ fn missing_in(
     let (partition, history) = identify(log).ok_or_else(|| {
         io::Error::other(format!("{name} has no valid topic id or leader epochs"))
     })?;
-    let folder = format!("{prefix}{}-{}/{}/", name.topic, partition.topic, partition.index);
+    let folder = format!(
+        "{prefix}{}-{}/{}/",
+        name.topic, partition.topic, partition.index
+    );
     let mut objects = Vec::new();
-    store.list(&folder, &mut |key, size| objects.push((key.to_owned(), size)))?;
+    store.list(&folder, &mut |key, size| {
+        objects.push((key.to_owned(), size))
+    })?;
     // A follower learns of a new log start offset after the leader has given up the segments below it.
     let mut next = start.max(catalog.of(partition).deleted_below());
     if catalog.of(partition).copied_until(&history, next) < log.start {
@@ -62,7 +67,10 @@ fn missing_in(
     let mut lines = Vec::new();
     for range in present.chain(std::iter::once(log.start..log.end)) {
         if next < range.start {
-            lines.push(format!("{name}, offsets {next} to {}", range.start.plus(-1)));
+            lines.push(format!(
+                "{name}, offsets {next} to {}",
+                range.start.plus(-1)
+            ));
         }
         next = range.end;
     }

@@ -16,7 +16,7 @@ use crate::config::{self, BrokerConfig, dynamic_protection};
 use crate::handlers::{denied, mirror_topics, protected_topics};
 use crate::metadata::controller::{ApiError, RequestedConfig, broker_fault, form_fault};
 use crate::metadata::image::ConfigResourceType;
-use crate::metadata::{schema_topic, topic_defaults};
+use crate::metadata::topic_validation;
 use crate::request::{RequestContext, forwarded};
 use crate::security::tls::check_store_change_with;
 use crate::security::{Operation, Principal};
@@ -96,42 +96,18 @@ impl<'a> Preprocess<'a> {
             ConfigResourceType::BROKER => self.check_broker(name, configs, is_incremental).map(Err),
             ConfigResourceType::BROKER_LOGGER => Some(self.alter_loggers(name, configs)),
             ConfigResourceType::TOPIC => {
-                let refusal = self.check_topic(name, configs, is_incremental).err();
+                let refusal = protected_topics::check_configs(
+                    self.broker,
+                    self.context,
+                    name,
+                    configs,
+                    is_incremental,
+                )
+                .err();
                 refusal.map(|reason| Err(ApiError::new(ResponseError::InvalidConfig, reason)))
             }
             _ => None,
         }
-    }
-
-    fn check_topic(
-        &self,
-        name: &str,
-        configs: &[RequestedConfig<'_>],
-        is_incremental: bool,
-    ) -> Result<(), String> {
-        if self.broker.config().is_schema_topic(name) {
-            self.check_schema_topic(name, configs, is_incremental)?;
-        }
-        protected_topics::check_configs(self.broker, self.context, name, configs, is_incremental)
-    }
-
-    fn check_schema_topic(
-        &self,
-        name: &str,
-        configs: &[RequestedConfig<'_>],
-        is_incremental: bool,
-    ) -> Result<(), String> {
-        let image = self.broker.metadata().image();
-        let mut changes: BTreeMap<_, _> = configs
-            .iter()
-            .filter_map(|it| it.topic_change(name, image.configs.topic(name)))
-            .collect();
-        if !is_incremental {
-            changes.entry(schema_topic::POLICY).or_default();
-        }
-        changes
-            .iter()
-            .try_for_each(|(key, value)| schema_topic::check_config(key, value.as_deref()))
     }
 
     /// Where the result for a resource belongs in the response.
@@ -218,7 +194,7 @@ impl<'a> Preprocess<'a> {
         }
         // No rule concerns other defaults, and a pass over all topics takes time.
         if changes.iter().any(|(name, _)| name.starts_with("log.")) {
-            computation::run_long(|| topic_defaults::check_change(&image, before, layers))
+            computation::run_long(|| topic_validation::validate_defaults(&image, before, layers))
                 .map_err(|reason| ApiError::new(ResponseError::InvalidConfig, reason))?;
         }
         // A controller does not know how much memory a broker has.

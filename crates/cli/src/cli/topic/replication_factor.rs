@@ -102,4 +102,3 @@ async fn wait_for_removals(
         .await?;
     Ok(())
 }
-

@@ -17,11 +17,11 @@ use super::update_features::MIN_INSYNC_REPLICAS;
 use super::{ApiError, Controller, Decision, MAX_TEXT_LEN, check_record_count};
 use crate::config::client_metrics::CLIENT_METRICS_KEYS;
 use crate::config::dynamic_group::validate_group;
-use crate::config::{self, ConfigType, GROUP_KEYS, dynamic, mirror_topic, tiered_topic};
+use crate::config::{self, ConfigType, GROUP_KEYS, dynamic, mirror_topic};
 use crate::metadata::format::ELR_FEATURE;
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
 use crate::metadata::record::{ConfigRecord, MetadataRecord};
-use crate::metadata::{tier_metadata, topic_name};
+use crate::metadata::topic_name;
 use crate::telemetry::client_metrics::subscription::{self, InvalidSubscription};
 
 /// Configs to set (`Some`) or remove (`None`), by name.
@@ -427,17 +427,8 @@ impl Controller<'_> {
             .map_err(|message| ApiError::new(ResponseError::InvalidTopicException, message))?;
         mirror_topic::check_deletions(self.image.configs.get(resource), changes)
             .map_err(invalid_config)?;
-        mirror_topic::validate(&resource.name, altered).map_err(invalid_config)?;
-        tier_metadata::check_change(&resource.name, self.image.configs.get(resource), altered)
-            .map_err(invalid_config)?;
-        self.check_schema_validation(self.image.configs.get(resource), altered)
-            .map_err(invalid_config)?;
-        tiered_topic::validate_change(
-            self.image.configs.get(resource),
-            altered,
-            &self.layers(altered),
-        )
-        .map_err(invalid_config)?;
+        let current = self.image.configs.get(resource);
+        self.check_topic_configs(&resource.name, Some(current), altered)?;
         if self.image.topics.by_name(&resource.name).is_none() {
             let message = format!("The topic '{}' does not exist.", resource.name);
             return Err(ApiError::new(

@@ -16,10 +16,10 @@ use super::{
 };
 use crate::config::dynamic::{self, ConfigEntry};
 use crate::config::topic::shown_keys;
-use crate::config::{mirror_topic, tiered_topic};
 use crate::metadata::image::{ConfigResourceType, PartitionRegistration};
 use crate::metadata::record::{ConfigRecord, MetadataRecord, TopicRecord};
 use crate::metadata::replication_settings::default_factor;
+use crate::metadata::topic_validation::{Effective, Refusal, validate};
 use crate::metadata::{tier_metadata, topic_name};
 use crate::platform;
 
@@ -87,10 +87,9 @@ impl Controller<'_> {
 
     fn create_topic(&self, topic: &CreatableTopic) -> Result<NewTopic, ApiError> {
         self.check_new_name(&topic.name)?;
-        let mut configs = self.check_configs(&topic.configs)?;
-        mirror_topic::validate(&topic.name, &configs)
-            .map_err(|message| ApiError::new(ResponseError::InvalidConfig, message))?;
+        let mut configs = parse_configs(&topic.configs)?;
         tier_metadata::correct(&topic.name, &mut configs);
+        self.check_topic_configs(&topic.name, None, &configs)?;
         let partitions = if topic.assignments.is_empty() {
             self.automatic_assignment(topic)?
         } else {
@@ -138,34 +137,22 @@ impl Controller<'_> {
         names.find(|other| other.eq_ignore_ascii_case(name))
     }
 
-    fn check_configs(
+    /// Checks the own configs that a topic is to get. `current` is `None` for a new topic.
+    pub(super) fn check_topic_configs(
         &self,
-        configs: &[CreatableTopicConfig],
-    ) -> Result<BTreeMap<String, String>, ApiError> {
-        let invalid = |message: String| ApiError::new(ResponseError::InvalidConfig, message);
-        let nulls: Vec<_> = configs
-            .iter()
-            .filter(|config| config.value.is_none())
-            .map(|config| config.name.as_str())
-            .collect();
-        if !nulls.is_empty() {
-            return Err(invalid(format!(
-                "Null value not supported for topic configs: {}",
-                nulls.join(",")
-            )));
-        }
-        let set = configs.iter().filter_map(|config| {
-            Some((config.name.to_string(), config.value.as_ref()?.to_string()))
-        });
-        let set: BTreeMap<_, _> = set.collect::<BTreeMap<_, _>>();
-        check_text_len(&set).map_err(invalid)?;
-        if !set.is_empty() {
-            tiered_topic::validate_change(&BTreeMap::new(), &set, &self.layers(&set))
-                .map_err(invalid)?;
-            self.check_schema_validation(&BTreeMap::new(), &set)
-                .map_err(invalid)?;
-        }
-        Ok(set)
+        name: &str,
+        current: Option<&BTreeMap<String, String>>,
+        altered: &BTreeMap<String, String>,
+    ) -> Result<(), ApiError> {
+        let effective = |own| Effective::new(own, self.layers(altered));
+        let checked = match validate(name, current.map(effective), effective(altered)) {
+            Err(Refusal::Invalid(message)) => Err(message),
+            // A broker has let the request pass, so its client forces it.
+            Ok(()) | Err(Refusal::BreaksInternalTopic(_)) => {
+                self.check_schema_validation(current.unwrap_or(&BTreeMap::new()), altered)
+            }
+        };
+        checked.map_err(|message| ApiError::new(ResponseError::InvalidConfig, message))
     }
 
     fn automatic_assignment(
@@ -309,6 +296,27 @@ impl NewTopic {
             }),
         );
     }
+}
+
+fn parse_configs(configs: &[CreatableTopicConfig]) -> Result<BTreeMap<String, String>, ApiError> {
+    let invalid = |message: String| ApiError::new(ResponseError::InvalidConfig, message);
+    let nulls: Vec<_> = configs
+        .iter()
+        .filter(|config| config.value.is_none())
+        .map(|config| config.name.as_str())
+        .collect();
+    if !nulls.is_empty() {
+        return Err(invalid(format!(
+            "Null value not supported for topic configs: {}",
+            nulls.join(",")
+        )));
+    }
+    let set = configs
+        .iter()
+        .filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?.to_string())));
+    let set: BTreeMap<_, _> = set.collect::<BTreeMap<_, _>>();
+    check_text_len(&set).map_err(invalid)?;
+    Ok(set)
 }
 
 /// Check that all names and values fit into a record.

@@ -17,7 +17,6 @@ impl Controller<'_> {
         current: &BTreeMap<String, String>,
         altered: &BTreeMap<String, String>,
     ) -> Result<(), String> {
-        schema_validation::validate(altered)?;
         if schema_validation::of(altered).is_none() || schema_validation::of(current).is_some() {
             return Ok(());
         }

@@ -12,9 +12,9 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
 use ottla_quorum::{Founded, KafkaLog, Origin, SnapshotWriter, StateMachine};
-use ottla_storage::kafka_barrier::KafkaBarrier;
 use ottla_storage::fs::{EntryKind, File, Fs, OpenMode, read_up_to};
 use ottla_storage::inspect::FileKind;
+use ottla_storage::kafka_barrier::KafkaBarrier;
 use tokio::sync::watch;
 
 use super::applied::Applied;
@@ -240,7 +240,9 @@ impl Replica {
         let (_writing, mut loaded) = (lock(&self.writing), lock(&self.loaded));
         *loaded = None;
         let saved = VoterState::read(&**fs, dir)?;
-        if saved.is_none_or(|saved| saved.last_leader.is_some()) || !KafkaBarrier::Voter.is_in(&**fs, dir)? {
+        if saved.is_none_or(|saved| saved.last_leader.is_some())
+            || !KafkaBarrier::Voter.is_in(&**fs, dir)?
+        {
             self.save(None)?;
         }
         let mut loader = MetadataLoader::new(Arc::new(MetadataImage::new(&self.with.config)));

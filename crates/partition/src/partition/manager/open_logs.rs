@@ -92,7 +92,8 @@ impl PartitionManager {
         let topic = self.topic(&partition.topic);
         let is_ours = |topic: &Arc<Topic>| {
             let slot = topic.slot(partition.partition);
-            id.is_none_or(|id| ottla_storage::partition_metadata::belongs_to(id, topic.id)) && slot.is_some_and(|slot| slot.awaits_log())
+            id.is_none_or(|id| ottla_storage::partition_metadata::belongs_to(id, topic.id))
+                && slot.is_some_and(|slot| slot.awaits_log())
         };
         match topic.filter(is_ours) {
             Some(topic) => Disposition::Open(topic.rules.load().log.clone(), Some(topic.id)),

@@ -15,7 +15,7 @@ use super::PartitionManager;
 use crate::clock::Clock;
 use crate::config::dynamic::{Layers, broker_number};
 use crate::config::topic::is_tiered;
-use crate::config::{BrokerConfig, tiered_topic};
+use crate::config::{BrokerConfig, TopicConfig, tiered_topic};
 use crate::metadata::image::MetadataImage;
 use crate::metadata::{internal_topic, tier_metadata, topic_name};
 use crate::partition::remote_log::RemoteRules;
@@ -91,6 +91,18 @@ pub(super) fn safe_configs<'a>(
         internal_topic::pin_defaults(topic, configs.to_mut());
     }
     configs
+}
+
+/// A tiered topic does not inherit compaction, which would take it offline. No broker can refuse such a default if it is in
+/// a file.
+pub(super) fn safe_defaults(
+    own: &BTreeMap<String, String>,
+    mut effective: TopicConfig,
+) -> TopicConfig {
+    if is_tiered(own) && !own.contains_key(key_name!("cleanup.policy")) {
+        effective.cleanup_policy.compact = false;
+    }
+    effective
 }
 
 impl PartitionManager {
