@@ -675,6 +675,10 @@ async fn commands_that_need_all_topics_refuse_if_one_is_hidden() {
         "cluster unregister 2",
         "cluster replicate --execute",
         "cluster rebalance --execute",
+        "cluster scrub",
+        "cluster status",
+        "config check --migrate",
+        "group reset-offsets g --to end --execute",
         "transaction list --hanging",
     ] {
         let line = format!("ottla {command}");
@@ -682,6 +686,11 @@ async fn commands_that_need_all_topics_refuse_if_one_is_hidden() {
             .fails(&line, 1, "all topics, but the ACLs hide hidden")
             .await;
     }
+    let clients = shell.ok("ottla cluster clients").await;
+    assert!(
+        !clients.contains("ottla-probe"),
+        "no client has failed: {clients}"
+    );
 }
 
 #[tokio::test]

@@ -39,3 +39,28 @@ async fn partitions_that_are_behind_are_copied_over_sixteen_connections() {
     let opened = connections_accepted(&source).await - before;
     assert!((16.0..40.0).contains(&opened), "{opened} connections");
 }
+
+#[test]
+fn a_verification_of_all_mirrors_is_refused_if_acls_hide_one() {
+    let source = Node::new(OTTLA, 1).started();
+    for topic in ["hidden", "shown"] {
+        source.ask(&format!("produce {topic}"), "a\n").unwrap();
+    }
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, format!("bootstrap.servers={}", source.addr())).expect("room");
+    let config = format!("ottla.mirror.old.config={}", file.path().display());
+    let settings = [
+        &*config,
+        "ottla.mirror.old.topics=.*",
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+    ];
+    let mirror = Node::new(OTTLA, 1).with(&settings).started();
+    eventually(|| mirror.ask("mirror verify old hidden shown", ""));
+    mirror.ask("mirror verify old", "").unwrap();
+    let acl = "acl add --principal alice --operation all --topic hidden";
+    mirror.ask(acl, "").unwrap();
+    let refusal = mirror.ask("mirror verify old", "").unwrap_err();
+    assert!(refusal.contains("the ACLs hide hidden"), "{refusal}");
+    mirror.ask("mirror verify old shown", "").unwrap();
+}

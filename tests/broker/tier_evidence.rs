@@ -443,3 +443,23 @@ fn compaction_as_the_default_in_the_file_leaves_a_tiered_topic_online() {
         status.is_ok_and(|it| it.contains("topic t has an invalid config"))
     });
 }
+
+#[test]
+fn the_segments_of_a_topic_that_acls_hide_are_not_discarded() {
+    let tier = TempDir::new().unwrap();
+    let mut nodes = [Node::new(OTTLA, 1)];
+    use_tier(&mut nodes[0], &tier);
+    nodes[0].set("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+    nodes[0].set("allow.everyone.if.no.acl.found=true");
+    start(&mut nodes);
+    fill(&nodes, "t", 1);
+    let [node] = &nodes;
+    let acl = "--principal alice --operation all --topic t";
+    node.ask(&format!("acl add {acl}"), "").unwrap();
+    let id = id_in(&tier, "t").unwrap();
+    let discard = format!("remote discard {id} -b {} --execute", node.address);
+    let refusal = node.offline(&discard).unwrap_err();
+    assert!(refusal.contains("the ACLs hide t"), "{refusal}");
+    node.ask(&format!("acl remove {acl}"), "").unwrap();
+    has_all_records(node, "t");
+}

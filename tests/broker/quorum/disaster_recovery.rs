@@ -241,3 +241,32 @@ async fn a_restored_broker_reports_open_transactions_until_a_recovery_aborts_the
     });
     assert_eq!(read, "after\n");
 }
+
+#[tokio::test]
+async fn no_list_of_transactions_passes_for_complete_while_a_partition_has_no_leader() {
+    let mut nodes = Node::voters(OTTLA, 3);
+    start(&mut nodes);
+    create_on(&nodes, &nodes[1], "__transaction_state").await;
+    create_on(&nodes, &nodes[2], "t").await;
+    let fails_with = |node: &Node, line: &str, reason: &str| {
+        eventually(|| match node.ask(line, "") {
+            Err(error) if error.contains(reason) => Ok(()),
+            Ok(other) | Err(other) => Err(other),
+        });
+    };
+    eventually(|| nodes[0].ask("transaction list --hanging", ""));
+    nodes[2].stop();
+    for line in [
+        "transaction list --hanging",
+        "transaction abort --hanging 7",
+    ] {
+        fails_with(&nodes[0], line, "1 partition without a leader");
+    }
+    start(&mut nodes[2..]);
+    nodes[1].stop();
+    fails_with(
+        &nodes[0],
+        "transaction list",
+        "__transaction_state-0 has no leader",
+    );
+}

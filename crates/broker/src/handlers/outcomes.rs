@@ -29,8 +29,8 @@ use crate::metadata::topic_name;
 use crate::request::{ConnectionContext, RequestContext, forwarded};
 use crate::security::{Operation, ResourceType};
 use crate::telemetry::ErrorTally;
-use crate::telemetry::problem::named;
 use crate::telemetry::problem::streak::Pattern;
+use crate::telemetry::problem::{PROBING_CLIENT_ID, named};
 
 /// What a request is about, if its response does not say so.
 #[derive(Debug, Default)]
@@ -403,7 +403,9 @@ impl<'a> Outcomes<'a> {
             // It may name a user, or quote the config of a broker.
             refusal.private_reason = std::mem::take(&mut refusal.reason);
         }
-        if refusal.pattern.ends_with_success() && self.is_own_tool(work) {
+        if self.is_own_tool(work)
+            && (refusal.pattern.ends_with_success() || client_id == PROBING_CLIENT_ID)
+        {
             return;
         }
         let retry = Retry {
@@ -509,6 +511,9 @@ impl<'a> Outcomes<'a> {
     /// A denial is recorded as the authorizer has decided it: the code tells neither the operation nor the resource.
     #[cold]
     fn record_denials(&self, client_id: &str) {
+        if client_id == PROBING_CLIENT_ID && self.is_own_tool(Work::of(self.to.api)) {
+            return;
+        }
         for note in &self.notes {
             let Some(
                 cause @ Cause::Denied {

@@ -165,11 +165,10 @@ impl ClusterCommand {
                 !how.cancel
             }
             Self::Demote { cancel, .. } => !cancel,
-            Self::Unregister { .. } => true,
+            Self::Unregister { .. } | Self::Scrub { .. } => true,
             Self::Status { .. }
             | Self::Events { .. }
             | Self::Clients { .. }
-            | Self::Scrub { .. }
             | Self::Config { .. }
             | Self::GiveUpDisk { .. } => false,
         }

@@ -16,7 +16,7 @@ use super::connect::CommandError;
 use crate::client::{Client, ClientError, group_id};
 use crate::metadata::topic_name;
 use crate::security::ResourceType;
-use crate::telemetry::problem::named;
+use crate::telemetry::problem::{PROBING_CLIENT_ID, named};
 
 /// What a name can continue with.
 const CHARACTERS: &str = "_-0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.";
@@ -26,6 +26,16 @@ pub(super) async fn require_all_topics(client: &Client) -> Result<(), CommandErr
     let probes = read_probes(client, ResourceType::Topic).await;
     let probes = probes.map_err(|error| unreadable(error, "topics"))?;
     refuse("topics", hidden_topics(client, probes).await?)
+}
+
+/// As [`require_all_topics`], for a command that needs this only because it was given no topics.
+pub(super) async fn require_all_topics_or_names(client: &Client) -> Result<(), CommandError> {
+    match require_all_topics(client).await {
+        Err(CommandError::Failed(reason)) => Err(CommandError::Failed(format!(
+            "{reason}\nname the topics to run it for those only"
+        ))),
+        other => other,
+    }
 }
 
 /// Fails unless the user may describe every transactional id.
@@ -46,17 +56,18 @@ pub(super) async fn require_all_transactions(client: &Client) -> Result<(), Comm
     refuse(what, hidden.min().cloned())
 }
 
-/// What the source of a mirror hides from its user: groups, or topics if they matter. Such a user seldom may read the
+/// What the source of a mirror hides from its user: groups or topics, if they matter. Such a user seldom may read the
 /// ACLs, and then only a name without an ACL of its own is tried.
 pub(super) async fn hidden_at_source(
     source: &Client,
+    groups_matter: bool,
     topics_matter: bool,
 ) -> Result<Option<&'static str>, ClientError> {
     let probes = match read_probes(source, ResourceType::Topic).await {
         // Who may describe the cluster gets a list of all groups.
         Ok(probes) => probes,
         Err(error) if error.is_retriable() => return Err(error),
-        Err(_) if hides_groups(source).await? => return Ok(Some("groups")),
+        Err(_) if groups_matter && hides_groups(source).await? => return Ok(Some("groups")),
         Err(_) => probes(&BTreeSet::new(), &BTreeSet::new()),
     };
     let is_hidden = topics_matter && hidden_topics(source, probes).await?.is_some();
@@ -77,7 +88,10 @@ async fn hidden_topics(client: &Client, mut probes: Probes) -> Result<Option<Str
         return Ok(None);
     }
     let names = Vec::from_iter(probes.keys().cloned());
-    let topics = client.metadata(Some(&names), false).await?.topics;
+    let mut config = client.config().clone();
+    config.client_id = PROBING_CLIENT_ID;
+    let probing = client.reconnect(config).await?;
+    let topics = probing.metadata(Some(&names), false).await?.topics;
     let denied = ResponseError::TopicAuthorizationFailed.code();
     let hidden = topics.iter().filter(|it| it.error_code == denied);
     Ok(hidden

@@ -22,6 +22,9 @@ pub mod streak;
 #[doc(hidden)]
 pub mod wire;
 
+/// The client id with which a command asks for made-up topics to find out what ACLs hide. Its errors are no problem.
+pub const PROBING_CLIENT_ID: &str = "ottla-probe";
+
 /// Stands for the principal of a problem in its advice, which is also shown to those who may not see principals.
 pub const ANY_PRINCIPAL: &str = "--principal PRINCIPAL";
 

@@ -18,12 +18,13 @@ use crate::cli::configs::{self, BROKER, TOPIC};
 use crate::cli::connect::CommandError;
 use crate::cli::exit::Exit;
 use crate::cli::table::Table;
+use crate::cli::visibility;
 use crate::client::other_listeners::OtherListeners;
 use crate::client::{Client, ClientError, Move, check};
 pub(in crate::cli) use crate::cluster_health::MAX_LAG_MS;
 use crate::cluster_health::{
     BrokerState, ClusterState, Controllers, DefaultReplicas, DeletionSettings, PartitionState,
-    Standing, TopicState, replica_counts,
+    Severity, Standing, TopicState, assess, replica_counts,
 };
 use crate::computation::in_order::InOrder;
 use crate::config::topic::REMOTE_STORAGE_ENABLE;
@@ -152,6 +153,13 @@ pub(super) async fn run(client: &Client, json: bool) -> Result<Exit, CommandErro
     status.cluster.topics = topics(&layout, &moves);
     status.add_brokers(client, &metadata, reports).await?;
     status.add_topic_configs(client).await?;
+    // A hidden topic may be the unhealthy one.
+    if (assess(&status.cluster).iter()).all(|it| it.problem.severity != Severity::Problem)
+        && let Ok(Err(refusal @ CommandError::Failed(_))) =
+            timeout(REFRESH_LIMIT, visibility::require_all_topics(client)).await
+    {
+        return Err(refusal);
+    }
     let cluster_id = metadata.cluster_id.as_deref();
     let is_healthy = output::print(&status, cluster_id, json)?;
     Ok(if is_healthy {

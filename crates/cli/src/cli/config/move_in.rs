@@ -20,7 +20,7 @@ use crate::cli::connect::{self, CommandError, Common};
 use crate::cli::exit::Exit;
 use crate::cli::node_command::DryRun;
 use crate::cli::printable::printable;
-use crate::cli::{load, print};
+use crate::cli::{load, print, visibility};
 use crate::client::{Client, ClientError, configs};
 use crate::config::{BrokerConfig, Endpoint};
 use crate::metadata::record::{METADATA_VERSION_FEATURE, MetadataVersion};
@@ -40,6 +40,10 @@ mod way;
 pub(super) fn run(file: Option<&Path>, common: &Common, dry_run: DryRun) -> Exit {
     connect::run(&common.connect, async |client| {
         let cluster = read_cluster(&client).await?;
+        // Otherwise the way is by mirrors, which needs nothing of the topics.
+        if matches!(cluster.quorum, Some(Ok(_))) {
+            visibility::require_all_topics(&client).await?;
+        }
         let file = file
             .map(|path| read_file(path, &cluster, dry_run))
             .transpose()?;

@@ -17,6 +17,7 @@ use crate::cli::exit::Exit;
 use crate::cli::place::{self, Place, Readers};
 use crate::cli::surroundings::hint;
 use crate::cli::table::Table;
+use crate::cli::visibility;
 use crate::client::{Client, GroupMember, Selection, check, group_id, topic_name, topic_partition};
 
 /// Where a group is to continue.
@@ -140,6 +141,10 @@ pub(super) async fn reset(
     let topics: Vec<_> = topics.iter().cloned().chain(named).collect();
     let mut wanted = Selected::parse(&topics)?;
     if topics.is_empty() {
+        // The group's offsets in a hidden topic would stay as they are. A preview only lists what it would change.
+        if execute {
+            visibility::require_all_topics_or_names(client).await?;
+        }
         wanted
             .0
             .extend(committed.keys().map(|it| (it.topic.clone(), None)));

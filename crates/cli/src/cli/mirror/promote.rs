@@ -121,7 +121,7 @@ pub(super) async fn run(client: &Client, args: &PromoteArgs) -> Result<Exit, Com
 
 /// A hidden group would come here without its offsets, and a hidden topic would stay behind although it `moves_all`.
 async fn check_nothing_is_hidden(source: &Client, moves_all: bool) -> Result<(), CommandError> {
-    let look = async || visibility::hidden_at_source(source, moves_all).await;
+    let look = async || visibility::hidden_at_source(source, true, moves_all).await;
     let hidden = Retry::within(PATIENCE).run(look).await.map_err(at_source)?;
     hidden.map_or(Ok(()), |what| {
         Err(CommandError::Failed(format!(

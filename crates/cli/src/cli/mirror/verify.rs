@@ -15,6 +15,7 @@ use super::stale_keys::StaleKeys;
 use crate::cli::connect::{CommandError, notice};
 use crate::cli::exit::Exit;
 use crate::cli::table::Table;
+use crate::cli::visibility;
 use crate::client::configs::{self, TOPIC};
 use crate::client::{
     Client, ClientError, OffsetSpec, PATIENCE, Retry, topic_name, topic_partition,
@@ -102,6 +103,16 @@ async fn select(
     if !selection.topics.is_empty() {
         return Ok(selection.topics.iter().cloned().distinct());
     }
+    visibility::require_all_topics_or_names(client).await?;
+    let mirrors = selection.mirrors(reports).ok();
+    // A mirror whose topic the source hides fails by itself.
+    let hidden = visibility::hidden_at_source(source, false, mirrors.is_none()).await;
+    if hidden.map_err(at_source)?.is_some() {
+        return Err(CommandError::Failed(
+            "the source's ACLs may hide topics from its user: grant it Describe on all topics, or name the topics"
+                .to_owned(),
+        ));
+    }
     let here = client.metadata(None, false).await?.topics;
     let here: HashSet<_> = here.iter().map(name_of).collect();
     let there = source
@@ -117,7 +128,7 @@ async fn select(
         .distinct()
         .into_iter()
         .partition(|it| here.contains(&**it));
-    let selected = selection.mirrors(reports).map_or(both, |it| names(&it));
+    let selected = mirrors.map_or(both, |it| names(&it));
     if selected.is_empty() {
         return Err(CommandError::Failed(format!(
             "there is no mirror of {}, and none of its topics is here",

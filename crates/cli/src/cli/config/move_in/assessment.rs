@@ -151,10 +151,11 @@ fn not_checked(cluster: &Cluster, file: Option<&NodeFile>, way: Way) -> Vec<Stri
     lines.extend(named(hidden.map(|it| &it.name)).map(|names| {
         format!("the configs of {names}: this user needs DescribeConfigs on these topics")
     }));
-    if cluster
-        .brokers
-        .iter()
-        .any(|it| it.configs.is_err() || it.config("authorizer.class.name").is_some())
+    if !matches!(cluster.quorum, Some(Ok(_)))
+        && cluster
+            .brokers
+            .iter()
+            .any(|it| it.configs.is_err() || it.config("authorizer.class.name").is_some())
     {
         lines.push("topics that ACLs hide from this user".to_owned());
     }
