@@ -270,3 +270,76 @@ async fn no_list_of_transactions_passes_for_complete_while_a_partition_has_no_le
         "__transaction_state-0 has no leader",
     );
 }
+
+#[tokio::test]
+async fn a_restore_finishes_a_prepared_commit_and_commits_no_earlier_transaction() {
+    for version in [Version::V1, Version::V2] {
+        let mut nodes = Node::voters(OTTLA, 3);
+        start(&mut nodes);
+        create_on(&nodes, &nodes[1], "__transaction_state").await;
+        create_on(&nodes, &nodes[0], "older").await;
+        create_on(&nodes, &nodes[2], "unmarked").await;
+        let backups = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let run = |node: &Node, command: &str| {
+            let folder = backups[node.id as usize - 1].path().display();
+            node.offline(&format!("{command} {folder}")).unwrap();
+        };
+
+        let write = async |producer: &mut TransactionalProducer,
+                           leader: usize,
+                           topic: &str,
+                           value: &str| {
+            let mut produce_version = 12;
+            if version == Version::V1 {
+                assert_eq!(
+                    at(&nodes[1], producer).await.add_partition(topic, 0).await,
+                    0
+                );
+                produce_version = 11;
+            }
+            let producer = at(&nodes[leader], producer).await;
+            assert_eq!(
+                producer
+                    .produce(produce_version, topic, 0, &[value])
+                    .await
+                    .0,
+                0
+            );
+        };
+
+        let mut producer = begin(&nodes[1], version).await;
+        write(&mut producer, 0, "older", "aborted").await;
+        run(&nodes[0], "backup");
+        assert_eq!(at(&nodes[1], &mut producer).await.end(false).await, 0);
+        write(&mut producer, 0, "older", "lost").await;
+        write(&mut producer, 2, "unmarked", "committed").await;
+        run(&nodes[2], "backup");
+        nodes[2].stop();
+        assert_eq!(at(&nodes[1], &mut producer).await.end(true).await, 0);
+        run(&nodes[1], "backup");
+
+        nodes.iter_mut().for_each(Node::kill);
+        nodes.iter().for_each(|node| run(node, "restore"));
+        let recover = "quorum recover --execute --transactions abort";
+        nodes[1].offline(recover).unwrap();
+        for other in [0, 2] {
+            nodes[other].offline("quorum leave").unwrap();
+        }
+        start(&mut nodes);
+        for (topic, expected) in [("older", ""), ("unmarked", "committed\n")] {
+            let read = eventually(|| nodes[0].ask(&format!("consume {topic}"), ""));
+            assert_eq!(read, expected);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_survivor_that_lacks_partitions_must_be_told_what_to_do_with_transactions() {
+    let mut nodes = Node::voters(OTTLA, 3);
+    start(&mut nodes);
+    create_on(&nodes, &nodes[0], "__transaction_state").await;
+    create_on(&nodes, &nodes[1], "t").await;
+    nodes.iter_mut().for_each(Node::kill);
+    let refusal = nodes[0].offline("quorum recover --execute").unwrap_err();
+    assert!(refusal.contains("--transactions"), "{refusal}");
+}

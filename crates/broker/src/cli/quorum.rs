@@ -60,7 +60,7 @@ pub(super) fn recover(
             )
         } else if recovery.is_some_and(|it| it.is_restore) {
             format!(
-                "Open transactions will be aborted, including commits that have not reached all partitions. Before you start \
+                "Open transactions will be aborted, unless their commit had begun. Before you start \
                  this node, repeat the command with `--transactions keep` {WHEN_TO_KEEP}."
             )
         } else {

@@ -55,8 +55,8 @@ pub(super) enum QuorumCommand {
         /// Start the new quorum. Metadata changes that this node does not have are lost
         #[arg(long)]
         execute: bool,
-        /// How to handle open transactions. Required with --execute on a dedicated controller, and on a node that was
-        /// restored from a backup. Otherwise it defaults to keep
+        /// How to handle open transactions. Required with --execute on a dedicated controller, on a node that was
+        /// restored from a backup, and on a broker that is not in sync for every partition. Otherwise it defaults to keep
         #[arg(long, value_enum, value_name = "ACTION")]
         transactions: Option<super::node_command::OpenTransactions>,
         #[command(flatten)]

@@ -25,6 +25,7 @@ mod last_epoch;
 mod memory;
 pub mod metadata;
 mod restore;
+mod restored_commit;
 mod timeout;
 mod transactional_id_expiration;
 
@@ -33,7 +34,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::ProducerId;
+use ottla_protocol::ids::{ProducerId, Timestamp};
 
 use self::end_txn::EndTxnAction;
 use self::memory::{TransactionLimits, TransactionMemory};
@@ -99,6 +100,8 @@ pub struct TransactionShard {
     /// abort the transaction of a previous producer.
     pending_responses: HashMap<Arc<str>, (ReplyTo, Result<(), ResponseError>)>,
     restore: Option<ClusterRestore>,
+    /// While the log of a restored cluster is loaded: when each producer last ended a transaction or was initialized.
+    previous_ends: HashMap<Arc<str>, Timestamp>,
     timeouts: Arc<RecentTimeouts>,
 }
 
@@ -115,6 +118,7 @@ impl TransactionShard {
             memory: TransactionMemory::new(&TransactionLimits::new(i64::MAX)),
             pending_responses: HashMap::new(),
             restore: None,
+            previous_ends: HashMap::new(),
             timeouts: Arc::default(),
         }
     }
@@ -245,13 +249,7 @@ impl TransactionShard {
         if metadata.partitions.is_empty() {
             return self.complete(&producer);
         }
-        let markers = Markers {
-            producer,
-            committed: metadata.state == TransactionState::PrepareCommit,
-            client_version: metadata.client_version,
-            partitions: metadata.partitions.clone(),
-        };
-        let task = Task::WriteMarkers(markers);
+        let task = Task::WriteMarkers(markers_of(id, metadata));
         self.effects.push_back(Effect::Spawn(task));
     }
 
@@ -301,6 +299,15 @@ fn current_producer(id: &Arc<str>, metadata: &TransactionMetadata) -> Producer {
     }
 }
 
+fn markers_of(id: &Arc<str>, metadata: &TransactionMetadata) -> Markers {
+    Markers {
+        producer: current_producer(id, metadata),
+        committed: metadata.state == TransactionState::PrepareCommit,
+        client_version: metadata.client_version,
+        partitions: metadata.partitions.clone(),
+    }
+}
+
 impl Shard for TransactionShard {
     type Request = TransactionRequest;
     type Response = TransactionResponse;
@@ -345,7 +352,11 @@ impl Shard for TransactionShard {
                 self.reply(reply_to, TransactionResponse::Done(Ok(())));
             }
             TransactionRequest::MarkersWritten(producer) => {
-                self.complete(&producer);
+                if self.is_restored(&producer.transactional_id) {
+                    self.request_producer_id(&producer.transactional_id);
+                } else {
+                    self.complete(&producer);
+                }
                 self.reply(reply_to, TransactionResponse::Done(Ok(())));
             }
             TransactionRequest::Describe(ids) => {
@@ -447,12 +458,13 @@ impl Shard for TransactionShard {
         let ids: Vec<_> = self.transactions.keys().cloned().collect();
         for id in ids {
             if self.is_restored(&id) {
-                self.request_producer_id(&id);
+                self.end_restored(&id);
             } else {
                 self.set_abort_timer(&id);
                 self.write_markers(&id);
             }
         }
+        self.previous_ends = HashMap::new();
     }
 
     fn replay(&mut self, _: RecordOrigin, record: TransactionRecord) {
@@ -468,6 +480,7 @@ impl Shard for TransactionShard {
             self.transactions.remove(&*id);
             return;
         };
+        self.note_previous_end(&id, &metadata);
         match self.transactions.get_mut(&*id) {
             Some(current) => *current = metadata,
             None => {

@@ -15,6 +15,7 @@ use crate::config::BrokerConfig;
 use crate::metadata::format::METADATA_DIR;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::quorum_state::QuorumState;
+use crate::metadata::topic_name::TRANSACTIONS_TOPIC;
 use crate::metadata::voter::replica::{has_records, set_aside};
 use crate::metadata::voter::voter_state::{Recovery, VoterState};
 use crate::server::embedded_controller::failed;
@@ -136,8 +137,8 @@ fn recovery_of(
     let is_backup = restored::recognize(fs, node.dirs.log_dirs()).map_err(io)?;
     let unfinished = Recovery::read(fs, &dir).map_err(io)?;
     let unfinished = unfinished.filter(|it| !it.is_claimed(epoch));
-    // Only a broker that has kept its own logs shows that the cluster was not restored.
-    let default = (config.is_broker() && !is_backup).then_some(false);
+    let is_safe = config.is_broker() && !is_backup && !depends_on_other_logs(&node.image, config);
+    let default = is_safe.then_some(false);
     let earlier = unfinished.map(|it| it.is_restore);
     let is_restore = is_restore.or(earlier).or(default);
     Ok(Recovery {
@@ -147,6 +148,13 @@ fn recovery_of(
         }),
         is_restore: is_restore.ok_or(HandOverError::TransactionsUndecided)?,
     })
+}
+
+/// Whether transactions may continue on the log of another broker, which may have been restored from a backup.
+fn depends_on_other_logs(image: &MetadataImage, config: &BrokerConfig) -> bool {
+    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions());
+    image.topics.by_name(TRANSACTIONS_TOPIC).is_some()
+        && partitions.any(|(_, it)| !it.isr.contains(&config.node_id()))
 }
 
 /// Let the survivor lead with the logs that it has, if no other broker can have survived. After a crash, it would otherwise

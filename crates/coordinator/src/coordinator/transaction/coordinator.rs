@@ -191,6 +191,10 @@ impl TransactionCoordinator {
                 let written = self.marker_writer().write_all(&markers, epoch.0).await;
                 written.then_some(TransactionRequest::MarkersWritten(markers.producer))
             }
+            Task::FinishCommit(commit) => {
+                super::restored_commit::finish(&self.marker_writer(), &commit, epoch.0).await;
+                Some(TransactionRequest::MarkersWritten(commit.markers.producer))
+            }
             Task::NewProducerId(producer) => {
                 let id = self.dependencies.producer_ids.next_id().await.ok();
                 id.map(|id| TransactionRequest::AbortTimedOut(producer, id))

@@ -1,6 +1,7 @@
 //! Requests, responses and tasks of a transaction shard.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
@@ -112,6 +113,16 @@ pub enum Task {
     WriteMarkers(Markers),
     /// Allocate a new producer id, then send [`TransactionRequest::AbortTimedOut`].
     NewProducerId(Producer),
+    /// Write the markers where that transaction is open, then send [`TransactionRequest::MarkersWritten`].
+    FinishCommit(RestoredCommit),
+}
+
+/// A commit that was prepared in the backup of its coordinator.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RestoredCommit {
+    pub markers: Markers,
+    /// From the end of the producer's previous transaction to the decision about this one.
+    pub written_in: Range<Timestamp>,
 }
 
 /// The markers of a transaction.

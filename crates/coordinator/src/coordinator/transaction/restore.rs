@@ -1,19 +1,19 @@
 //! Fences the transactional producers of a cluster that was restored from backups.
 //!
 //! The backup of a partition may be older or newer than that of its coordinator. What is open there may be another
-//! transaction than the one that the coordinator knows, and any later epoch may have been used. So the coordinator writes no
-//! marker for a restored producer id, not even for a prepared commit. It gives each transactional id a new producer id, and
-//! refuses its requests until then. The leaders of the partitions abort what is left open
+//! transaction than the one that the coordinator knows, and any later epoch may have been used. So the coordinator writes
+//! markers only for a prepared commit, and only where that transaction is the open one (`restored_commit.rs`). Then it gives
+//! each transactional id a new producer id, and refuses its requests until then. The leaders of the partitions abort what is left open
 //! (`housekeeping/hanging_transactions.rs`).
 
 use std::sync::Arc;
 
 use ottla_protocol::ids::{ProducerEpoch, ProducerId};
 
-use super::message::{AfterAppend, Task};
+use super::message::{AfterAppend, RestoredCommit, Task};
 use super::metadata::TransactionMetadata;
 use super::state::TransactionState;
-use super::{TimerKey, TransactionShard, current_producer};
+use super::{TimerKey, TransactionShard, current_producer, markers_of};
 use crate::coordinator::shard::Effect;
 use crate::metadata::controller::restore::ClusterRestore;
 
@@ -35,6 +35,39 @@ impl TransactionShard {
         })
     }
 
+    /// Call this before the metadata of `id` is replaced by `new`.
+    pub(super) fn note_previous_end(&mut self, id: &str, new: &TransactionMetadata) {
+        if self.is_restored(id)
+            && let Some((id, old)) = self.transactions.get_key_value(id)
+            && old.producer_id == new.producer_id
+        {
+            // Compaction may have removed the last end. The oldest record that is left comes closest.
+            let end = self
+                .previous_ends
+                .entry(Arc::clone(id))
+                .or_insert(old.updated_at);
+            if old.state.is_prepared() || old.state == TransactionState::Empty {
+                *end = old.updated_at;
+            }
+        }
+    }
+
+    /// Begin to replace a restored producer id. The leaders abort nothing that a prepared commit lists, so that comes first.
+    pub(super) fn end_restored(&mut self, id: &Arc<str>) {
+        let metadata = self.transactions.get(id);
+        let Some(prepared) = metadata.filter(|it| it.state == TransactionState::PrepareCommit)
+        else {
+            return self.request_producer_id(id);
+        };
+        let since = self.previous_ends.get(id).unwrap_or(&prepared.started_at);
+        let commit = RestoredCommit {
+            markers: markers_of(id, prepared),
+            written_in: *since..prepared.updated_at,
+        };
+        self.effects
+            .push_back(Effect::Spawn(Task::FinishCommit(commit)));
+    }
+
     /// Ask for the producer id that [`Self::replace_restored`] needs.
     pub(super) fn request_producer_id(&mut self, id: &Arc<str>) {
         if let Some(metadata) = self.transactions.get(id) {
@@ -49,10 +82,6 @@ impl TransactionShard {
         let Some(old) = self.transactions.get(id) else {
             return;
         };
-        if old.state == TransactionState::PrepareCommit {
-            ottla_runtime::warn!(transactional_id = id, producer = %old.producer_id, partitions = ?old.partitions,
-                "the restore drops a commit that was in progress: partitions without its marker abort the transaction");
-        }
         let new = TransactionMetadata {
             // Without an epoch, any producer could continue as this one.
             producer_epoch: ProducerEpoch(0),

@@ -73,11 +73,15 @@ fn assert_old_producer_is_refused(world: &mut World, client_version: i16) {
 }
 
 #[test]
-fn a_restored_producer_id_is_replaced_and_gets_no_marker() {
+fn a_restored_producer_id_is_replaced_after_its_prepared_commit() {
     for level in 0..=2 {
         for state in TransactionState::ALL {
             let mut world = restored(level, state);
-            assert!(matches!(world.tasks[..], [Task::NewProducerId(_)]));
+            if state == TransactionState::PrepareCommit {
+                assert!(matches!(world.tasks[..], [Task::FinishCommit(_)]));
+            } else {
+                assert!(matches!(world.tasks[..], [Task::NewProducerId(_)]));
+            }
             assert_old_producer_is_refused(&mut world, level);
             let early = initialize(&mut world, None);
             assert_eq!(early, Err(ResponseError::ConcurrentTransactions));

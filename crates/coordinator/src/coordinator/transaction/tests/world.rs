@@ -195,6 +195,12 @@ impl World {
                     }
                     self.send(|_| TransactionRequest::MarkersWritten(markers.producer.clone()));
                 }
+                // No partition has a transaction open.
+                Task::FinishCommit(commit) => {
+                    self.send(|_| {
+                        TransactionRequest::MarkersWritten(commit.markers.producer.clone())
+                    });
+                }
                 Task::NewProducerId(producer) => {
                     let id = self.new_producer_id();
                     self.send(|_| TransactionRequest::AbortTimedOut(producer.clone(), id));

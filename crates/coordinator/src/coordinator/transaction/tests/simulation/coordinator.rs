@@ -154,6 +154,7 @@ impl Simulation {
             Task::WriteMarkers(Markers { producer, .. }) | Task::NewProducerId(producer) => {
                 producer.id
             }
+            Task::FinishCommit(commit) => commit.markers.producer.id,
         });
         for task in tasks {
             let output = match task {
@@ -163,6 +164,7 @@ impl Simulation {
                     Output::Markers(markers, (id, decided))
                 }
                 Task::NewProducerId(producer) => Output::NewProducerId(producer),
+                Task::FinishCommit(_) => panic!("the simulation has no restores"),
             };
             coordinator.outputs.push_back((end, output));
         }
