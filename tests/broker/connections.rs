@@ -7,7 +7,7 @@ use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use ottla_protocol::messages::{ApiVersionsRequest, IncrementalAlterConfigsRequest};
-use ottla_tests::client::{Client, fetch_request};
+use ottla_tests::client::Client;
 use ottla_tests::node::{Node, eventually};
 use ottla_tests::{TestBroker, records};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -113,57 +113,6 @@ async fn without_file_descriptors_only_new_connections_are_closed() {
         other => Err(format!("{other:?}")),
     });
     assert!(status.contains("too few file descriptors"), "{status}");
-}
-
-#[tokio::test]
-async fn a_client_that_keeps_dropping_a_large_response_is_named() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Node::on(env!("CARGO_BIN_EXE_ottla-under-test"), dir.path()).started();
-    let mut producer = Client::connect(broker.addr()).await;
-    producer.create_topic("t", 1, &[]).await;
-    for _ in 0..3 {
-        let batch = records::batch(&[&"x".repeat(900_000)]);
-        assert_eq!(producer.produce("t", 0, batch).await.error_code, 0);
-    }
-    let request = fetch_request("t", &[(0, 0)], 10 << 20);
-    for _ in 0..120 {
-        let mut reader = Client::connect(broker.addr()).await.named("reader");
-        reader.call(12, &request).await;
-        let mut dropper = Client::connect(broker.addr()).await.named("dropper");
-        dropper.send(12, &request).await;
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        drop((reader, dropper));
-        let status = broker.ask("cluster status", "").unwrap();
-        if status.contains("the Fetch requests of client dropper keep being abandoned") {
-            return;
-        }
-    }
-    panic!(
-        "only the dropper should be named: {:?}",
-        broker.ask("cluster status", "")
-    );
-}
-
-#[tokio::test]
-async fn a_client_that_keeps_disconnecting_in_a_request_is_named() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Node::on(env!("CARGO_BIN_EXE_ottla-under-test"), dir.path()).started();
-    let mut status = String::new();
-    for _ in 0..120 {
-        let mut client = Client::connect(broker.addr()).await.named("cut");
-        client.call(0, &ApiVersionsRequest::default()).await;
-        client.send_raw(&[0, 0, 9, 0, 0, 0, 0, 9]).await;
-        drop(client);
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        status = broker.ask("cluster status", "").unwrap();
-        if status.contains("client cut") {
-            break;
-        }
-    }
-    assert!(
-        status.contains("bytes of an incomplete request"),
-        "{status}"
-    );
 }
 
 #[tokio::test]

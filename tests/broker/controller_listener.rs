@@ -633,7 +633,7 @@ async fn brokers_log_in_over_tls_and_only_they_may_act_as_brokers() {
 }
 
 #[tokio::test]
-async fn only_a_client_without_a_request_for_the_controller_is_said_to_be_at_the_wrong_listener() {
+async fn only_a_client_that_asks_for_metadata_is_said_to_be_at_the_wrong_listener() {
     let node = combined(&[]).await;
     let hello = ApiVersionsRequest::default()
         .with_client_software_name("apache-kafka-java".into())
@@ -646,6 +646,11 @@ async fn only_a_client_without_a_request_for_the_controller_is_said_to_be_at_the
         if id == "admin" {
             let request = DescribeClusterRequest::default().with_endpoint_type(2);
             client.call(1, &request).await;
+        } else {
+            client
+                .send(9, &ottla_protocol::messages::MetadataRequest::default())
+                .await;
+            assert_eq!(client.receive_raw().await, None);
         }
     }
     let mut operator = node.client().await;

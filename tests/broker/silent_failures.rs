@@ -9,16 +9,15 @@ use ottla_protocol::messages::alter_configs_request::AlterConfigsResource;
 use ottla_protocol::messages::alter_user_scram_credentials_request::{
     AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
 };
-use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use ottla_protocol::messages::{
-    AlterConfigsRequest, ApiVersionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
-    FetchRequest, InitProducerIdRequest, MetadataRequest, OffsetCommitRequest, ProduceRequest,
+    AlterConfigsRequest, DeleteTopicsRequest, InitProducerIdRequest, MetadataRequest,
+    OffsetCommitRequest,
 };
-use ottla_tests::client::{Client, fetch_request, produce_request, topic_name};
+use ottla_tests::client::{Client, fetch_request, topic_name};
 use ottla_tests::groups::GroupMember;
 use ottla_tests::node::{Node, eventually};
 use ottla_tests::records;
@@ -29,66 +28,7 @@ const OTTLA: &str = env!("CARGO_BIN_EXE_ottla-under-test");
 const OF_PARTITION_0: &str = "\0\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\0\0\0\0\0";
 
 #[tokio::test]
-async fn consumers_that_keep_starting_over_are_named() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Node::on(OTTLA, dir.path()).started();
-    let addr = broker.addr();
-    let connect = async |id| Client::connect(addr).await.named(id);
-    let mut producer = connect("producer").await;
-    producer.create_topic("t", 1, &[]).await;
-    let mut status = String::new();
-    for offset in 0..60 {
-        producer.produce("t", 0, records::batch(&["x"])).await;
-        for (id, from) in [("stuck", 0), ("tidy", offset)] {
-            let request = fetch_request("t", &[(0, from)], 1 << 20);
-            connect(id).await.call(12, &request).await;
-        }
-        let mut tidy = GroupMember::new(connect("tidy").await, "jobs", 6_000).await;
-        let crasher = GroupMember::new(connect("crasher").await, "billing", 6_000).await;
-        let mut crasher = crasher.with_instance("pod");
-        let mut hasty = GroupMember::new(connect("hasty").await, "checks", 6_000).await;
-        tokio::join!(tidy.join(), crasher.join(), hasty.join());
-        assert_eq!(tidy.sync(&[]).await.0, 0);
-        let mut leaving = GroupMember::new(connect("tidy").await, "jobs", 6_000).await;
-        leaving.id = tidy.id.clone();
-        assert_eq!([leaving.leave().await, hasty.leave().await], [0, 0]);
-        drop((tidy, crasher));
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        status = broker.ask("cluster status", "").unwrap();
-        if status.contains("group billing keeps losing client crasher")
-            && status.contains("client hasty: it joins, and leaves again before")
-            && status.contains("client stuck keeps fetching the same records of topic t")
-        {
-            assert!(!status.contains("client tidy"), "{status}");
-            assert!(
-                status.contains("with no compression, often on a new connection"),
-                "{status}"
-            );
-            return;
-        }
-    }
-    panic!("{status}");
-}
-
-#[tokio::test]
-async fn members_that_reconnect_for_a_rebalance_have_not_crashed() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Node::on(OTTLA, dir.path()).started();
-    let connect = async || Client::connect(broker.addr()).await.named("reader");
-    for _ in 0..4 {
-        let mut member = GroupMember::new(connect().await, "g", 6_000).await;
-        member.join().await;
-        member = member.reconnect(connect().await);
-        tokio::time::sleep(Duration::from_secs(4)).await;
-        assert_eq!(member.join().await.error_code, 0);
-        assert_eq!(member.leave().await, 0);
-    }
-    let status = broker.ask("cluster status", "").unwrap();
-    assert!(!status.contains("keeps losing"), "{status}");
-}
-
-#[tokio::test]
-async fn a_member_that_leaves_within_its_poll_interval_is_called_slow_only_if_it_says_so() {
+async fn a_member_that_leaves_is_called_slow_only_if_it_says_so() {
     let dir = tempfile::tempdir().unwrap();
     let broker = Node::on(OTTLA, dir.path()).started();
     let churn = async |group, reason| {
@@ -107,72 +47,9 @@ async fn a_member_that_leaves_within_its_poll_interval_is_called_slow_only_if_it
     let status = broker.ask("cluster status", "").unwrap();
     assert!(
         status.contains("group late has a consumer that seems to poll too slowly")
-            && status.contains(
-                "group restless has a consumer that keeps leaving and rejoining on purpose"
-            ),
+            && status.contains("group restless has a consumer that keeps leaving and rejoining"),
         "{status}"
     );
-}
-
-#[tokio::test]
-async fn a_member_that_keeps_giving_up_its_session_is_named() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Node::on(OTTLA, dir.path()).started();
-    let client = Client::connect(broker.addr()).await.named("quiet");
-    let mut member = GroupMember::new(client, "g", 6_000).await;
-    for pause_ms in [6_500, 6_500, 0] {
-        member.id = StrBytes::default();
-        member.join().await;
-        member.sync(&[]).await;
-        tokio::time::sleep(Duration::from_millis(pause_ms)).await;
-    }
-    let status = broker.ask("cluster status", "").unwrap();
-    assert!(
-        status.contains("keeps removing consumers that are still running: 2 times")
-            && status.contains("quiet at 127.0.0.1 has joined group g as a new member"),
-        "{status}"
-    );
-}
-
-#[tokio::test]
-async fn a_client_that_drops_its_member_id_is_not_said_to_crash() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Node::on(OTTLA, dir.path()).started();
-    let connect = async || Client::connect(broker.addr()).await.named("old");
-    for _ in 0..4 {
-        let mut member = GroupMember::new(connect().await, "g", 6_000).await;
-        assert_eq!(member.join_once().await.error_code, 79);
-        tokio::time::sleep(Duration::from_secs(4)).await;
-    }
-    let status = broker.ask("cluster status", "").unwrap();
-    assert!(
-        status.contains("it gets MEMBER_ID_REQUIRED, but never joins"),
-        "{status}"
-    );
-    assert!(!status.contains("keeps losing"), "{status}");
-}
-
-#[tokio::test]
-async fn an_existing_topic_is_noted_only_if_it_has_too_few_partitions() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Node::on(OTTLA, dir.path()).started();
-    let mut client = Client::connect(broker.addr()).await;
-    client.create_topic("t", 2, &[]).await;
-    for partitions in [1, 2, 3] {
-        let topic = CreatableTopic::default()
-            .with_name(topic_name("t"))
-            .with_num_partitions(partitions)
-            .with_replication_factor(1);
-        client
-            .call(5, &CreateTopicsRequest::default().with_topics(vec![topic]))
-            .await;
-        let status = broker.ask("cluster status", "").unwrap();
-        assert_eq!(
-            status.contains("but it exists with 2"),
-            partitions == 3,
-            "{status}"
-        );
-    }
 }
 
 #[tokio::test]
@@ -343,32 +220,6 @@ async fn a_producer_is_said_to_be_replaced_only_if_another_one_was_initialized()
 }
 
 #[tokio::test]
-async fn only_a_busy_loop_that_gets_no_records_is_noted() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Node::on(OTTLA, dir.path()).started();
-    let mut spinner = Client::connect(broker.addr()).await.named("spinner");
-    let mut reader = Client::connect(broker.addr()).await.named("reader");
-    reader.create_topic("t", 1, &[]).await;
-    reader.produce("t", 0, records::batch(&["x"])).await;
-    let mut status = String::new();
-    for _ in 0..90 {
-        for (client, from) in [(&mut spinner, 1), (&mut reader, 0)] {
-            let request = fetch_request("t", &[(0, from)], 1 << 20).with_max_wait_ms(0);
-            for _ in 0..400 {
-                client.call(12, &request).await;
-            }
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        status = broker.ask("cluster status", "").unwrap();
-        if status.contains("the Fetch requests of client spinner come in a busy loop") {
-            assert!(status.contains("Its fetches do not wait"), "{status}");
-            return;
-        }
-    }
-    panic!("{status}");
-}
-
-#[tokio::test]
 async fn records_that_expire_at_once_are_noted() {
     let dir = tempfile::tempdir().unwrap();
     let settings = [
@@ -395,7 +246,7 @@ async fn records_that_expire_at_once_are_noted() {
 }
 
 #[tokio::test]
-async fn a_group_that_lacks_a_partition_and_reads_nothing_is_noted() {
+async fn a_group_that_lacks_a_partition_is_noted() {
     let dir = tempfile::tempdir().unwrap();
     let broker = Node::on(OTTLA, dir.path()).started();
     let mut producer = Client::connect(broker.addr()).await;
@@ -409,96 +260,11 @@ async fn a_group_that_lacks_a_partition_and_reads_nothing_is_noted() {
         producer.produce("t", 0, records::batch(&["x"])).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
         status = broker.ask("cluster status", "").unwrap();
-        if status.contains("note: group g reads nothing from topic t")
-            && status.contains("note: group g has no consumer for partitions 1 of topic t")
-        {
+        if status.contains("note: group g has no consumer for partitions 1 of topic t") {
             return;
         }
     }
     panic!("{status}");
-}
-
-#[tokio::test]
-async fn an_application_with_a_producer_for_each_record_is_noted() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Node::on(OTTLA, dir.path()).started();
-    let mut steady = Client::connect(broker.addr()).await.named("steady");
-    steady.create_topic("t", 1, &[]).await;
-    let mut status = String::new();
-    for _ in 0..60 {
-        for _ in 0..10 {
-            let mut producer = Client::connect(broker.addr()).await.named("wasteful");
-            producer.produce("t", 0, records::batch(&["x"])).await;
-            steady.produce("t", 0, records::batch(&["x"])).await;
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        status = broker.ask("cluster status", "").unwrap();
-        if status.contains("client wasteful keeps opening short-lived connections for topic t") {
-            assert!(!status.contains("steady"), "{status}");
-            return;
-        }
-    }
-    panic!("{status}");
-}
-
-#[tokio::test]
-async fn a_client_that_gives_up_a_long_poll_is_named_before_the_poll_ends() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Node::on(OTTLA, dir.path()).started();
-    let mut patient = Client::connect(broker.addr()).await.named("patient");
-    patient.create_topic("t", 1, &[]).await;
-    let request = fetch_request("t", &[(0, 0)], 1 << 20)
-        .with_min_bytes(1)
-        .with_max_wait_ms(600_000);
-    patient.send(12, &request).await;
-    let mut status = String::new();
-    for _ in 0..90 {
-        let mut client = Client::connect(broker.addr()).await.named("impatient");
-        client.call(0, &ApiVersionsRequest::default()).await;
-        client.send(12, &request).await;
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        drop(client);
-        status = broker.ask("cluster status", "").unwrap();
-        if status.contains("the Fetch requests of client impatient keep being abandoned") {
-            return;
-        }
-    }
-    panic!("{status}");
-}
-
-#[tokio::test]
-async fn a_running_consumer_that_skips_records_of_a_new_partition_is_named_until_it_goes_back() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Node::on(OTTLA, dir.path()).started();
-    let connect = async |id| Client::connect(broker.addr()).await.named(id);
-    let fetch = |partition, offset| fetch_request("t", &[(partition, offset)], 1 << 20);
-    let mut producer = connect("producer").await;
-    producer.create_topic("t", 1, &[]).await;
-    producer.produce("t", 0, records::batch(&["x"])).await;
-    let mut running = connect("running").await;
-    running.call(12, &fetch(0, 0)).await;
-    broker.ask("topic alter t --partitions 4", "").unwrap();
-    for partition in 1..4 {
-        let batch = records::batch(&["x", "y"]);
-        assert_eq!(producer.produce("t", partition, batch).await.error_code, 0);
-    }
-    let mut new = connect("new").await;
-    new.call(12, &fetch(1, 0)).await;
-    new.call(12, &fetch(2, 2)).await;
-    for partition in 1..4 {
-        running.call(12, &fetch(partition, 2)).await;
-    }
-    let status = broker.ask("cluster status", "").unwrap();
-    let expected = "client running has skipped the first records of a new partition of topic t: it has fetched t-3";
-    assert!(status.contains(expected), "{status}");
-    assert_eq!(status.matches("has skipped").count(), 1, "{status}");
-    running.call(12, &fetch(3, 0)).await;
-    assert!(
-        !broker
-            .ask("cluster status", "")
-            .unwrap()
-            .contains("skipped")
-    );
 }
 
 #[tokio::test]
@@ -559,58 +325,6 @@ async fn a_member_that_keeps_committing_another_topic_is_named() {
     panic!("{status}");
 }
 
-#[tokio::test]
-async fn only_a_jump_over_records_that_nobody_has_read_is_noted() {
-    let dir = tempfile::tempdir().unwrap();
-    let selector =
-        "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
-    let broker = Node::on(OTTLA, dir.path()).with(&[selector]).started();
-    let mut producer = Client::connect(broker.addr()).await;
-    producer.create_topic("t", 1, &[]).await;
-    let mut step = async |id, rack: &'static str, offset| {
-        producer.produce("t", 0, records::batch(&["x", "y"])).await;
-        let request = fetch_request("t", &[(0, offset)], 1 << 20).with_rack_id(rack.into());
-        let mut consumer = Client::connect(broker.addr()).await.named(id);
-        consumer.call(12, &request).await;
-        let status = broker.ask("cluster status", "").unwrap();
-        status.contains("has skipped records of topic t: it has fetched t-0")
-    };
-    assert!(!step("app-1", "", 2).await && !step("app-1", "", 2).await);
-    assert!(step("app-2", "", 6).await);
-    assert!(!step("app-2", "", 4).await, "it has gone back");
-    assert!(!step("tail", "", 10).await, "it is another application");
-    assert!(!step("tail", "a", 12).await && !step("tail", "a", 14).await);
-    assert!(!step("lost", "", 99).await && step("lost", "", 18).await);
-}
-
-#[tokio::test]
-async fn duplicates_of_what_an_earlier_leader_has_stored_are_not_reported() {
-    let dir = tempfile::tempdir().unwrap();
-    let batch = records::idempotent(7, 0, 0, &["x"]);
-    let earlier = Node::on(OTTLA, dir.path()).started();
-    let mut client = Client::connect(earlier.addr()).await;
-    client.create_topic("retried", 1, &[]).await;
-    assert_eq!(
-        client.produce("retried", 0, batch.clone()).await.error_code,
-        0
-    );
-    drop(earlier);
-    let broker = Node::on(OTTLA, dir.path()).started();
-    let mut client = Client::connect(broker.addr()).await;
-    client.create_topic("reused", 1, &[]).await;
-    for _ in 0..23 {
-        for topic in ["retried", "reused"] {
-            assert_eq!(client.produce(topic, 0, batch.clone()).await.error_code, 0);
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-    }
-    let status = broker.ask("cluster status", "").unwrap();
-    assert!(
-        status.contains("topic reused keeps dropping") && !status.contains("topic retried"),
-        "{status}"
-    );
-}
-
 #[test]
 fn a_misspelled_key_is_noted_but_a_stray_line_is_not_shown() {
     let dir = tempfile::tempdir().unwrap();
@@ -623,43 +337,6 @@ fn a_misspelled_key_is_noted_but_a_stray_line_is_not_shown() {
             && !status.contains("hunter2"),
         "{status}"
     );
-}
-
-#[tokio::test]
-async fn an_auto_created_topic_is_noted_if_it_looks_misspelled() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Node::on(OTTLA, dir.path()).started();
-    let mut client = Client::connect(broker.addr()).await.named("app");
-    client.create_topic("orders", 1, &[]).await;
-    client.create_topic("shard-1", 1, &[]).await;
-    let topics = ["ordres", "shard-2", "payments"]
-        .map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name))));
-    let request = MetadataRequest::default().with_topics(Some(topics.to_vec()));
-    client
-        .call(9, &request.with_allow_auto_topic_creation(true))
-        .await;
-    let status = broker.ask("cluster status", "").unwrap();
-    assert!(
-        status.contains("client app has auto-created topic ordres"),
-        "{status}"
-    );
-    assert_eq!(status.matches("auto-created").count(), 1, "{status}");
-}
-
-#[tokio::test]
-async fn a_deleted_topic_that_comes_back_is_noted_with_both_clients() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Node::on(OTTLA, dir.path()).started();
-    let mut operator = Client::connect(broker.addr()).await.named("operator");
-    operator.create_topic("t", 3, &[]).await;
-    operator.delete_topic("t").await;
-    let topic = MetadataRequestTopic::default().with_name(Some(topic_name("t")));
-    let request = MetadataRequest::default().with_topics(Some(vec![topic]));
-    let mut exporter = Client::connect(broker.addr()).await.named("exporter");
-    exporter.call(9, &request).await;
-    let status = broker.ask("cluster status", "").unwrap();
-    let expected = "client exporter has recreated topic t: client operator had deleted it";
-    assert!(status.contains(expected), "{status}");
 }
 
 #[tokio::test]
@@ -720,81 +397,6 @@ async fn the_instance_that_shuts_a_streams_application_down_is_named() {
 }
 
 #[tokio::test]
-async fn writes_that_wait_behind_a_long_poll_are_noted() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Node::on(OTTLA, dir.path()).started();
-    let mut shared = Client::connect(broker.addr()).await.named("shared");
-    let mut patient = Client::connect(broker.addr()).await.named("patient");
-    shared.create_topic("in", 1, &[]).await;
-    shared.create_topic("out", 1, &[]).await;
-    let poll = fetch_request("in", &[(0, 0)], 1 << 20)
-        .with_min_bytes(1)
-        .with_max_wait_ms(1_500);
-    let write = produce_request("out", 0, records::batch(&["x"]), 1);
-    for _ in 0..12 {
-        let polled = shared.send(12, &poll).await;
-        let waiting = patient.send(12, &poll).await;
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        let written = shared.send(9, &write).await;
-        shared.receive::<FetchRequest>(12, polled).await;
-        shared.receive::<ProduceRequest>(9, written).await;
-        patient.receive::<FetchRequest>(12, waiting).await;
-        patient.call(9, &write).await;
-    }
-    let status = broker.ask("cluster status", "").unwrap();
-    assert!(
-        status.contains("the Produce requests of client shared are slow")
-            && status.contains("behind the client's own fetch"),
-        "{status}"
-    );
-    assert!(!status.contains("patient"), "{status}");
-}
-
-#[tokio::test]
-async fn clients_that_never_get_to_their_records_are_noted() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Node::on(OTTLA, dir.path()).started();
-    let connect = async |id| Client::connect(broker.addr()).await.named(id);
-    let mut busy = connect("busy").await;
-    busy.create_topic("t", 1, &[]).await;
-    let mut blocked = connect("blocked").await;
-    let mut doubter = connect("doubter").await;
-    let topic = MetadataRequestTopic::default().with_name(Some(topic_name("t")));
-    let lookup = MetadataRequest::default().with_topics(Some(vec![topic]));
-    let expected = [
-        "note: client blocked keeps looking up topic t, but sends nothing to the leaders",
-        "note: client picky keeps disconnecting right after the ApiVersions response",
-        "it keeps validating its position in t-0 against leader epoch 0",
-        "the Produce requests of client hasty keep being abandoned",
-    ];
-    let mut status = String::new();
-    for _ in 0..90 {
-        blocked.call(9, &lookup).await;
-        busy.call(9, &lookup).await;
-        busy.produce("t", 0, records::batch(&["x"])).await;
-        doubter.epoch_end("t", 0, 0, 0).await;
-        for id in ["picky", "busy"] {
-            connect(id)
-                .await
-                .call(0, &ApiVersionsRequest::default())
-                .await;
-        }
-        let write = produce_request("t", 0, records::batch(&["x"]), -1);
-        connect("hasty").await.send(9, &write).await;
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        status = broker.ask("cluster status", "").unwrap();
-        assert!(!status.contains("client busy"), "{status}");
-        if expected
-            .iter()
-            .all(|it| status.replace("broker 1: ", "").contains(it))
-        {
-            return;
-        }
-    }
-    panic!("{status}");
-}
-
-#[tokio::test]
 async fn a_transaction_that_nobody_ends_is_noted_after_its_timeout() {
     let dir = tempfile::tempdir().unwrap();
     let broker = Node::on(OTTLA, dir.path()).started();
@@ -807,37 +409,6 @@ async fn a_transaction_that_nobody_ends_is_noted_after_its_timeout() {
         let note = "transactional id job-7 (client sink at 127.0.0.1) has timed out recently";
         status.contains(note).then_some(()).ok_or(status)
     });
-}
-
-#[tokio::test]
-async fn a_standalone_consumer_that_stops_and_a_client_that_keeps_asking_are_noted() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Node::on(OTTLA, dir.path()).started();
-    let connect = async |id| Client::connect(broker.addr()).await.named(id);
-    let mut asker = connect("asker").await;
-    asker.create_topic("t", 1, &[]).await;
-    asker.produce("t", 0, records::batch(&["x"; 5])).await;
-    let mut worker = GroupMember::new(connect("worker").await, "g", 6_000).await;
-    for offset in [1, 2] {
-        assert_eq!(worker.commit(0, offset).await, 0);
-    }
-    let expected = [
-        "group g no longer gets commits",
-        "client worker at 127.0.0.1 commits for it without being a member",
-        "the ListOffsets requests of client asker come in a busy loop",
-    ];
-    let mut status = String::new();
-    for _ in 0..90 {
-        for _ in 0..40 {
-            asker.list_offset("t", 0, -1).await;
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        status = broker.ask("cluster status", "").unwrap();
-        if expected.iter().all(|it| status.contains(it)) {
-            return;
-        }
-    }
-    panic!("{status}");
 }
 
 #[tokio::test]
@@ -887,29 +458,6 @@ async fn the_event_of_a_rebalance_says_if_it_has_assigned_nothing_new() {
         let has_each_once = outcomes.iter().all(|it| events.matches(it).count() == 1);
         has_each_once.then_some(()).ok_or(events)
     });
-}
-
-#[tokio::test]
-async fn a_consumer_that_advances_but_keeps_going_back_is_noted() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Node::on(OTTLA, dir.path()).started();
-    let mut client = Client::connect(broker.addr()).await.named("pausing");
-    client.create_topic("t", 1, &[]).await;
-    client.produce("t", 0, records::batch(&["x"; 100])).await;
-    let mut status = String::new();
-    for position in 0..60 {
-        for offset in [position, 100] {
-            client
-                .call(12, &fetch_request("t", &[(0, offset)], 1 << 20))
-                .await;
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        status = broker.ask("cluster status", "").unwrap();
-        if status.contains("the fetches of client pausing keep going back in topic t") {
-            return;
-        }
-    }
-    panic!("{status}");
 }
 
 #[tokio::test]

@@ -99,8 +99,6 @@ pub(crate) struct BrokerParts {
     pub(crate) committed_from_outside: Box<RecentConnections>,
     /// The clients of those that do so again and again.
     pub(crate) standalone_consumers: Box<StandaloneConsumers>,
-    /// The groups with a member that commits many times a second.
-    pub(crate) frequent_commits: Box<RecentConnections>,
     pub(crate) controlled_shutdown: controlled_shutdown::ControlledShutdown,
 }
 

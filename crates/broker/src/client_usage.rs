@@ -6,11 +6,7 @@
 //! | `handles` | how a connection adds bytes to its rows without the table's lock |
 //! | `meter` | totals, and rates of the last seconds |
 //! | `partition_rates` | how fast each partition is written |
-//! | `reader` | where consumers fetch |
-//! | `refetches` | consumers that fetch the same offset again and again |
-//! | `churn` | applications that create a client for each message |
-//! | `lookups`, `arrivals` | clients that keep looking for brokers, but never get to work with them |
-//! | `notices` | what a client has done once, and probably by mistake: `skipped_records` and `topic_changes` |
+//! | `notices` | what a client has done once, and still has an effect, such as `topic_changes` |
 //! | `refusal` | the causes for which a client is refused |
 //! | `error_class` | whose fault an error code is, and when it is reported |
 //! | `note` | what a handler knows about an error beyond its code |
@@ -20,21 +16,16 @@
 //! | `warning`, `advice` | lasting failures in words, with their remedies |
 
 use std::borrow::Cow;
-use std::cmp::Reverse;
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla_protocol::declared::ottla_usage::OttlaUsageResponse;
-use ottla_protocol::record::batch::BatchHeader;
 
-use self::arrivals::Arrivals;
 use self::failing::Failing;
-use self::lookups::{Attendance, Lookup, Lookups, Target};
 use self::notices::Notices;
 use self::partition_rates::PartitionRates;
-use self::refetches::Position;
 use self::refusal::{Cause, Refusal};
 use self::streaks::{Retry, Streaks};
 use self::table::Table;
@@ -45,24 +36,17 @@ use crate::lock::lock;
 use crate::partition::topic::Topic;
 use crate::quota::QuotaKind;
 use crate::request::{ConnectionContext, RequestContext};
-use crate::telemetry::problem::Problem;
 
 pub(crate) mod advice;
-pub(crate) mod arrivals;
-pub(crate) mod churn;
 pub(crate) mod error_class;
 pub(crate) mod failing;
 pub(crate) mod handles;
-pub(crate) mod lookups;
 mod meter;
 pub(crate) mod near_acls;
 pub(crate) mod note;
 mod notices;
 mod partition_rates;
-pub(crate) mod reader;
-pub(crate) mod refetches;
 pub(crate) mod refusal;
-mod skipped_records;
 pub(crate) mod streaks;
 pub(crate) mod table;
 mod topic_changes;
@@ -71,9 +55,6 @@ mod watched;
 
 /// Maximum length of a name or a reason that is kept, bytes. The name of a topic always fits.
 const MAX_TEXT: usize = 250;
-
-/// Number of clients that are listed for fetching the same offset again and again.
-const MAX_REFETCHING: usize = 5;
 
 /// The default request.timeout.ms of Kafka's clients. A quota that mutes a client for less only slows it down.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -112,38 +93,10 @@ pub(crate) fn stable_words(client_id: &str) -> impl Iterator<Item = &[u8]> {
     words.filter(|word| word.len() < 4 || !word.iter().all(u8::is_ascii_hexdigit))
 }
 
-/// A client id without the number that libraries append to it, as in producer-17.
-pub(crate) fn unnumbered(client_id: &str) -> &str {
-    let name = client_id.trim_end_matches(|it: char| it.is_ascii_digit());
-    name.trim_end_matches('-')
-}
-
-/// A client id without the last words that tell the instances of an application apart, as in worker-b or worker-7f9c-x2lpq.
-#[inline]
-fn application_of(client_id: &str) -> &str {
-    let mut name = unnumbered(client_id);
-    while let Some((start, word)) = name.rsplit_once('-')
-        && (word.len() == 1 || word.bytes().any(|it| it.is_ascii_digit()))
-    {
-        name = start;
-    }
-    name
-}
-
 /// Whether the client of a connection has said that it is an Ottla node or command.
 pub(crate) fn is_of_ottla(connection: &ConnectionContext) -> bool {
     let software = connection.software.get();
     software.is_some_and(|it| it.split(' ').next() == Some(SOFTWARE_NAME))
-}
-
-/// How a SASL login has ended that the broker has not refused.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Login {
-    Complete,
-    /// The client has disconnected in the middle of it.
-    Abandoned,
-    /// The same for a re-authentication.
-    AbandonedRenewal,
 }
 
 /// A client, whatever connections it has.
@@ -182,8 +135,6 @@ pub(crate) struct ClientUsage {
     hasher: RandomState,
     partitions: Mutex<PartitionRates>,
     notices: Mutex<Notices>,
-    lookups: Mutex<Lookups>,
-    arrivals: Mutex<Arrivals>,
 }
 
 impl ClientUsage {
@@ -195,8 +146,6 @@ impl ClientUsage {
             hasher: RandomState::new(),
             partitions: Mutex::new(PartitionRates::new(clock.monotonic())),
             notices: Mutex::default(),
-            lookups: Mutex::default(),
-            arrivals: Mutex::new(Arrivals::new(clock.monotonic())),
             clock,
         }
     }
@@ -252,28 +201,6 @@ impl ClientUsage {
         }
     }
 
-    /// Record whether a client has completed a login that the broker has not refused. Any program that exits may leave one
-    /// unfinished, so a complete one ends the streak.
-    pub(crate) fn ended_login(&self, client_id: &str, peer: SocketAddr, login: Login) {
-        let retry = || {
-            self.retry(
-                ("login", Vec::from_iter(stable_words(client_id)), peer.ip()),
-                peer,
-            )
-        };
-        let client = || Client::new("", client_id, peer.ip());
-        match login {
-            Login::Abandoned => self.failed(client(), &Refusal::of_unfinished_login(), &retry()),
-            Login::AbandonedRenewal => {
-                self.add_to_streak(&client(), &Refusal::of_unfinished_renewal())
-            }
-            Login::Complete if self.is_watched(client_id, peer.ip()) => {
-                self.succeeded(retry().key, peer.port())
-            }
-            Login::Complete => {}
-        }
-    }
-
     /// Record a refusal that no success makes up for.
     pub(crate) fn refused_client(&self, client: Client, refusal: &Refusal<'_>) {
         let now = self.clock.monotonic();
@@ -286,56 +213,6 @@ impl ClientUsage {
     /// Record a failure that is no refusal, and so is not counted in the client's row.
     pub(crate) fn add_to_streak(&self, client: &Client, refusal: &Refusal<'_>) {
         lock(&self.streaks).refused(client, refusal, self.clock.monotonic());
-    }
-
-    /// Forget the streak to which such a failure belongs, because it has turned out to be none.
-    pub(crate) fn retract(&self, client: &Client, refusal: &Refusal<'_>) {
-        lock(&self.streaks).retract(client, refusal);
-    }
-
-    /// Record that a client has successfully looked something up, unless it is one of our nodes or commands.
-    pub(crate) fn looked_up(&self, client: Client, connection: &ConnectionContext, target: Target) {
-        if !is_of_ottla(connection) {
-            let port = connection.peer_addr.port();
-            lock(&self.lookups).add(client, port, target, self.clock.monotonic());
-        }
-    }
-
-    /// The lookups that clients keep repeating.
-    pub(crate) fn repeated_lookups(&self) -> Vec<Lookup> {
-        lock(&self.lookups).lasting(self.clock.monotonic())
-    }
-
-    /// Record that a client has sent a request that does more than find the brokers.
-    pub(crate) fn arrived(&self, client_id: &str) {
-        lock(&self.arrivals).add(client_id, self.clock.monotonic());
-    }
-
-    /// Those of these client ids that have sent no such request lately.
-    pub(crate) fn absent(&self, client_ids: &[String]) -> Vec<String> {
-        let now = self.clock.monotonic();
-        let arrivals = lock(&self.arrivals);
-        let asked = client_ids.iter().take(lookups::MAX_LOOKUPS);
-        Vec::from_iter(asked.filter(|id| arrivals.is_absent(id, now)).cloned())
-    }
-
-    /// What this node knows about these client ids. `exists` tells whether a topic does.
-    pub(crate) fn attendance(
-        &self,
-        client_ids: &[String],
-        exists: &dyn Fn(&str) -> bool,
-    ) -> Attendance {
-        let lasting = self.lasting(exists);
-        let asked = client_ids.iter().take(lookups::MAX_LOOKUPS);
-        let failing = asked
-            .clone()
-            .filter(|id| lasting.iter().any(|it| it.may_stall(id)));
-        let known = asked.filter(|id| lock(&self.arrivals).is_known(id));
-        Attendance {
-            absent: self.absent(client_ids),
-            failing: failing.cloned().collect(),
-            known: known.cloned().collect(),
-        }
     }
 
     /// Whether a success of this client may end a streak.
@@ -370,8 +247,6 @@ impl ClientUsage {
         lock(&self.table).sample(now);
         lock(&self.streaks).forget_ended(now, exists);
         lock(&self.partitions).sample(written, now);
-        lock(&self.lookups).forget_ended(now);
-        lock(&self.arrivals).forget_old(now);
     }
 
     /// The rows with this topic's name, or all rows. With `served`, also the rates of its partitions.
@@ -400,29 +275,6 @@ impl ClientUsage {
     pub(crate) fn last_commits(&self) -> Vec<Failing> {
         lock(&self.streaks).last_commits(self.clock.monotonic())
     }
-
-    /// The notes about the clients that fetch the same offset most often. `batch_at` finds what they get in a topic.
-    pub(crate) fn refetching(
-        &self,
-        batch_at: impl Fn(&str, Position) -> Option<BatchHeader>,
-    ) -> Vec<Problem> {
-        let most = {
-            let table = lock(&self.table);
-            let mut all = Vec::from_iter(table.refetching());
-            all.sort_by_key(|(client, topic, it)| (Reverse(it.times), &client.id, *topic));
-            let most = all.into_iter().take(MAX_REFETCHING);
-            Vec::from_iter(most.map(|(client, topic, it)| (client.clone(), topic.to_owned(), it)))
-        };
-        let notes = most.into_iter().map(|(client, topic, it)| {
-            warning::of_refetches(&client, &topic, it, batch_at(&topic, it.at))
-        });
-        notes.collect()
-    }
-
-    /// The notes about the applications that keep reconnecting.
-    pub(crate) fn churning(&self) -> Vec<Problem> {
-        churn::problems(lock(&self.table).short_lives())
-    }
 }
 
 #[cfg(test)]
@@ -435,17 +287,5 @@ mod tests {
         let short = abridged(&reason);
         assert!(short.starts_with("the name é") && short.ends_with("é is too long"));
         assert!(short.len() <= MAX_TEXT && abridged(&short) == short);
-    }
-
-    #[test]
-    fn instances_belong_to_one_application() {
-        for id in [
-            "mail-worker",
-            "mail-worker-12",
-            "mail-worker-b",
-            "mail-worker-7f9c-x2lpq",
-        ] {
-            assert_eq!(application_of(id), "mail-worker");
-        }
     }
 }

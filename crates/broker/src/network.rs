@@ -22,7 +22,6 @@ pub mod expected_bytes;
 pub mod foreign_protocol;
 pub mod frame_reader;
 pub mod handshakes;
-mod leaked_connections;
 mod linger;
 pub mod listener;
 mod node_link;

@@ -10,7 +10,6 @@ mod id_checkpoint;
 mod listener;
 mod reader;
 mod refusals;
-mod repeated_requests;
 mod service;
 
 use std::sync::Arc;

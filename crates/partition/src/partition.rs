@@ -217,21 +217,8 @@ pub struct Partition {
     /// Bytes that clients have written since the partition's rate was last sampled.
     #[doc(hidden)]
     pub produced_bytes: AtomicU64,
-    #[doc(hidden)]
-    pub fetched: FetchedOffsets,
-}
-
-/// What consumers have fetched from a replica.
-#[derive(Debug)]
-#[doc(hidden)]
-pub struct FetchedOffsets {
-    /// The lowest offset that one has asked for since records were last skipped; `i64::MAX` before the first fetch.
-    pub lowest: AtomicI64,
-    /// The log end offset after the last fetch, so none has got any later record.
-    pub end: AtomicI64,
-    /// A hash of the client and the leader epoch of that fetch.
-    pub reader: AtomicU64,
-    pub positions: ConsumerPositions,
+    /// Where its latest consumers fetch.
+    pub consumer_positions: ConsumerPositions,
 }
 
 impl Partition {
@@ -272,12 +259,7 @@ impl Partition {
             space: ArcSwap::new(space),
             own_writes: OwnWrites::default(),
             produced_bytes: AtomicU64::new(0),
-            fetched: FetchedOffsets {
-                lowest: AtomicI64::new(i64::MAX),
-                end: AtomicI64::new(0),
-                reader: AtomicU64::new(0),
-                positions: ConsumerPositions::default(),
-            },
+            consumer_positions: ConsumerPositions::default(),
         }
     }
 

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_protocol::messages::{FindCoordinatorRequest, ListGroupsRequest};
-use ottla_tests::client::{Client, fetch_request};
+use ottla_tests::client::Client;
 use ottla_tests::node::{Node, eventually, voter_list};
 use ottla_tests::records;
 
@@ -202,43 +201,6 @@ fn a_node_of_another_cluster_is_not_called_stopped() {
     );
 }
 
-#[tokio::test]
-async fn only_a_client_that_never_reaches_its_coordinator_is_named_for_its_lookups() {
-    let nodes = cluster();
-    let find = FindCoordinatorRequest::default().with_key("g".into());
-    let mut clients = Vec::new();
-    for node in &nodes {
-        let blocked = Client::connect(node.addr()).await.named("blocked");
-        let exporter = Client::connect(node.addr()).await.named("exporter");
-        clients.push((node, blocked, exporter));
-    }
-    let mut status = String::new();
-    for _ in 0..120 {
-        for (node, blocked, exporter) in &mut clients {
-            blocked.call(2, &find).await;
-            let mut script = Client::connect(node.addr()).await.named("script");
-            script.call(2, &find).await;
-            let coordinator = exporter.call(2, &find).await.node_id.0;
-            if let Some(coordinator) = nodes.get(usize::try_from(coordinator - 1).unwrap_or(9)) {
-                let mut exporter = Client::connect(coordinator.addr()).await.named("exporter");
-                exporter.call(0, &ListGroupsRequest::default()).await;
-            }
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        status = nodes[0].ask("cluster status", "").unwrap_or_else(|it| it);
-        assert!(
-            !status.contains("client exporter") && !status.contains("client script"),
-            "{status}"
-        );
-        if status
-            .contains("brokers 1,2,3: client blocked keeps looking up the coordinator of group g")
-        {
-            return;
-        }
-    }
-    panic!("{status}");
-}
-
 #[test]
 fn a_wiped_node_with_a_quorum_of_its_own_is_named_until_it_rejoins() {
     let mut nodes = cluster();
@@ -265,58 +227,4 @@ fn a_wiped_node_with_a_quorum_of_its_own_is_named_until_it_rejoins() {
     shows(&nodes[0], &[text, other_id]);
     restart_empty(&mut nodes[2], &together, same_id);
     healthy(&nodes[0]);
-}
-
-#[tokio::test]
-async fn a_consumer_with_stale_metadata_is_not_said_to_skip_records() {
-    let nodes = cluster();
-    healthy(&nodes[0]);
-    let mut clients = Vec::new();
-    for node in &nodes {
-        clients.push(Client::connect(node.addr()).await.named("app"));
-    }
-    // Each follower is asked for only one of three offsets, and the leader for all.
-    for offset in 0..7 {
-        write(&nodes[0], "x");
-        for client in &mut clients {
-            let is_leader = client.list_offset("t", 0, -1).await.error_code == 0;
-            if is_leader || offset % 3 == 0 {
-                let request = fetch_request("t", &[(0, offset)], 1 << 20);
-                client.call(12, &request).await;
-            }
-        }
-    }
-    let status = nodes[0].ask("cluster status", "").unwrap();
-    assert!(!status.contains("skipped"), "{status}");
-}
-
-#[tokio::test]
-async fn a_consumer_that_ignores_its_preferred_replica_is_named() {
-    let mut nodes = Node::voters(OTTLA, 3);
-    for (rack, node) in (1..).zip(&mut nodes) {
-        node.set(&format!("broker.rack={rack}"));
-        node.set("replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector");
-    }
-    start(&mut nodes);
-    create(&nodes[0], "t", 3);
-    write(&nodes[0], "x");
-    // Whichever node leads, it is asked with the rack of another one.
-    let mut clients = Vec::new();
-    for (node, rack) in nodes.iter().zip(["2", "3", "1"]) {
-        let request = fetch_request("t", &[(0, 0)], 1 << 20).with_rack_id(rack.into());
-        clients.push((Client::connect(node.addr()).await.named("lost"), request));
-    }
-    let mut status = String::new();
-    for _ in 0..90 {
-        for (client, request) in &mut clients {
-            client.call(12, request).await;
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        status = nodes[0].ask("cluster status", "").unwrap_or_else(|it| it);
-        if status.contains("client lost for topic t keep being redirected") {
-            assert!(status.contains("client.rack"), "{status}");
-            return;
-        }
-    }
-    panic!("{status}");
 }

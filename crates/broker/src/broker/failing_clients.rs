@@ -21,7 +21,7 @@ use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal
 use crate::security::ResourceType;
 use crate::telemetry::events::Action;
 use crate::telemetry::events::words::{counted, rough_span};
-use crate::telemetry::problem::{Problem, Problems, Purpose, Subject};
+use crate::telemetry::problem::{Problem, Problems, Purpose};
 
 const RAISE_TIMEOUT: &str = "Raise the client's request timeout. The records are usually stored nevertheless, so retries without idempotence create duplicates.";
 const NEW_PRODUCER_ID: &str = "If its log shows timeouts, these are late requests from an old connection, so check its \
@@ -71,20 +71,6 @@ impl Broker {
             problem.principal.take_if(|_| !names_principal);
             with_change(problem, failing, &changes)
         };
-        let refetching = if is_report {
-            self.usage.refetching(|topic, at| self.batch_at(topic, at))
-        } else {
-            Vec::new()
-        };
-        // A client that always returns to the same offset has a better entry.
-        let is_refetching = |id: &str| {
-            refetching
-                .iter()
-                .any(|it| it.subject == Subject::Client(id.to_owned()))
-        };
-        all.retain(|it| {
-            it.cause != Cause::Rewound || !it.clients.iter().all(|(id, _)| is_refetching(id))
-        });
         for failing in &mut all {
             self.diagnose(image, failing);
             found.add_with(failing.kind(), || {
@@ -102,8 +88,6 @@ impl Broker {
                     found.add(with_evidence(failing.note(image), &failing));
                 }
             }
-            found.extend(refetching);
-            found.extend(self.usage.churning());
         }
         self.find_timed_out_transactions(&all, found);
     }

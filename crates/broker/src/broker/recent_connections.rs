@@ -1,4 +1,4 @@
-//! Remembers for some minutes that a connection, or a client with any of its connections, has done something in a group.
+//! Remembers for some minutes that a connection has done something in a group.
 //! No I/O.
 
 use std::collections::HashMap;
@@ -12,8 +12,6 @@ use crate::lock::lock;
 const KEPT: Duration = Duration::from_secs(15 * 60);
 /// After this many entries the older ones go early.
 const MAX_ENTRIES: usize = 20_000;
-/// Takes the place of a connection in an entry that is about the whole group.
-pub(crate) const ANY_CONNECTION: &str = "";
 
 #[derive(Debug, Default)]
 pub(crate) struct RecentConnections {
@@ -30,13 +28,6 @@ struct Generations {
 }
 
 impl RecentConnections {
-    /// When it was last inserted.
-    pub(crate) fn last(&self, peer: impl Hash, group: &str) -> Option<Duration> {
-        let key = self.hasher.hash_one((peer, group));
-        let all = lock(&self.generations);
-        all.new.get(&key).or_else(|| all.old.get(&key)).copied()
-    }
-
     /// Returns whether it was remembered already.
     pub(crate) fn insert(&self, peer: impl Hash, group: &str, now: Duration) -> bool {
         let key = self.hasher.hash_one((peer, group));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ottla_protocol::declared::ottla_diagnosis::{
     FETCHES_AGAIN, FETCHES_IN_VAIN, FETCHES_NEVER, FETCHES_NO_MORE, FETCHES_ON, FETCHES_OTHERS,
-    FETCHES_REFUSED, FETCHES_TOO_LITTLE, KEEPS_FAILING, StalledConsumer,
+    FETCHES_REFUSED, FETCHES_TOO_LITTLE, StalledConsumer,
 };
 use ottla_protocol::declared::ottla_status::OffsetStatus;
 use ottla_protocol::ids::PartitionIndex;
@@ -12,7 +12,6 @@ use ottla_protocol::ids::PartitionIndex;
 use super::Broker;
 use super::stalled_partitions::MAX_CHECKED;
 use crate::client_usage::failing::Failing;
-use crate::client_usage::refetches::Position;
 use crate::client_usage::warning::contents_of;
 use crate::partition::consumer_positions::{ConsumerPosition, FetchOutcome, Seen};
 use crate::partition::topic::Topic;
@@ -35,9 +34,6 @@ impl Broker {
                 ..StalledConsumer::default()
             })
         };
-        let with_failures = (stalls.iter())
-            .filter_map(|stall| entry(stall, KEEPS_FAILING))
-            .filter(|consumer| failing.iter().any(|it| it.may_stall(&consumer.client_id)));
         let known = stalls.iter().filter_map(|stall| {
             let client_id = stall.client_id.as_deref()?;
             let mut consumer = entry(stall, FETCHES_NEVER)?;
@@ -49,13 +45,9 @@ impl Broker {
             let topic = self.partitions().topic(&stall.topic)?;
             let partition = topic.partition(PartitionIndex(stall.partition)).ok()?;
             let client = self.usage.hash(client_id);
-            let at = Position {
-                partition: stall.partition,
-                offset: stall.committed,
-            };
-            let batch = self.batch_at(&stall.topic, at);
+            let batch = self.batch_at(stall);
             consumer.batch = batch.as_ref().map(contents_of).unwrap_or_default();
-            match partition.fetched.positions.of(client) {
+            match partition.consumer_positions.of(client) {
                 Seen::Unknown => return None,
                 Seen::Never => {}
                 Seen::At(position) => {
@@ -77,17 +69,14 @@ impl Broker {
             }
             Some(consumer)
         });
-        with_failures
-            .take(MAX_CHECKED)
-            .chain(known.take(MAX_CHECKED))
-            .collect()
+        known.take(MAX_CHECKED).collect()
     }
 }
 
 /// Whether the client with this hash still fetches some partition of `topic`. It may have reconnected in a rebalance.
 fn fetches_any(topic: &Topic, client: u64, now: Duration) -> bool {
     topic.partitions().any(|partition| {
-        matches!(partition.fetched.positions.of(client), Seen::At(it) if now < it.last.time + STOPPED)
+        matches!(partition.consumer_positions.of(client), Seen::At(it) if now < it.last.time + STOPPED)
     })
 }
 

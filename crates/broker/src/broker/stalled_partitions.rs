@@ -10,7 +10,6 @@ use ottla_storage::error::ReadError;
 use ottla_storage::fs::Source;
 
 use super::Broker;
-use crate::client_usage::refetches::Position;
 use crate::coordinator::loader::{batches, read_range};
 use crate::partition::Partition;
 
@@ -64,13 +63,13 @@ impl Broker {
     }
 
     /// The header of the first batch that a consumer gets at a position. May block.
-    pub(super) fn batch_at(&self, topic: &str, at: Position) -> Option<BatchHeader> {
-        let topic = self.partitions().topic(topic)?;
+    pub(super) fn batch_at(&self, at: &OffsetStatus) -> Option<BatchHeader> {
+        let topic = self.partitions().topic(&at.topic)?;
         let partition = topic.replica(PartitionIndex(at.partition)).ok()?;
         let end = partition.offsets().high_watermark;
         let slice = partition
             .reader()
-            .read(Offset(at.offset), end, 1, true)
+            .read(Offset(at.committed), end, 1, true)
             .ok()?;
         let first = slice
             .batches_via(Source::Disk, end)

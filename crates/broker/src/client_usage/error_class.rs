@@ -1,6 +1,6 @@
 //! What an error code means for the client that gets it: whose fault it is, and when it is reported. No I/O.
 //!
-//! A code that is not named here is still reported. Only those of [`is_expected`] never are.
+//! A code that is not named here is still reported. Only those of [`is_about_existence`] and [`is_expected`] never are.
 
 use ottla_protocol::ResponseError as E;
 
@@ -144,10 +144,7 @@ pub(super) fn needs_recovery(api: &str, error: E) -> bool {
 /// The cause of an error, as far as its code tells, and how it behaves. `None` if it is expected.
 pub(crate) fn classify(api: &str, error: E) -> Option<(Cause, Pattern)> {
     let work = Work::of(api);
-    if is_about_existence(api, work, error) {
-        return Some((Cause::Repeated, Pattern::Occasional));
-    }
-    if is_expected(api, work, error) {
+    if is_about_existence(api, work, error) || is_expected(api, work, error) {
         return None;
     }
     let retried = if work.has_one_address() {
@@ -270,11 +267,6 @@ mod tests {
             ("CreateTopics", E::TopicAlreadyExists),
             ("DeleteTopics", E::UnknownTopicOrPartition),
             ("DeleteGroups", E::GroupIdNotFound),
-        ] {
-            let repeated = Some((Cause::Repeated, Pattern::Occasional));
-            assert_eq!(classify(api, error), repeated, "{api} {error}");
-        }
-        for (api, error) in [
             ("ConsumerGroupDescribe", E::GroupIdNotFound),
             ("DescribeDelegationToken", E::DelegationTokenAuthDisabled),
         ] {

@@ -112,16 +112,6 @@ impl Failing {
             && self.names(client_id)
     }
 
-    /// Whether it may keep the consumer with this id from making progress. Its writes may too, if it waits for them.
-    pub(crate) fn may_stall(&self, client_id: &str) -> bool {
-        let is_harmless = match self.cause {
-            Cause::Slow(_) | Cause::Repeated | Cause::Rewound => true,
-            Cause::BusyLoop(_) => !self.is_of_topic(),
-            _ => false,
-        };
-        self.names(client_id) && !is_harmless
-    }
-
     fn names(&self, client_id: &str) -> bool {
         self.clients.iter().any(|(id, _)| **id == *client_id)
     }

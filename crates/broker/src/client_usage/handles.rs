@@ -9,13 +9,10 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::PartitionIndex;
 
 use super::note::{MAX_PER_REQUEST, Note};
-use super::refetches::Position;
 use super::table::{Counters, MAX_ROWS};
 use super::{Client, ClientUsage, cut};
 use crate::lock::lock;
@@ -32,8 +29,7 @@ thread_local! {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Direction {
     In,
-    /// With the first position that was served, if the client has chosen it.
-    Out(Option<Position>),
+    Out,
 }
 
 /// The rows of one connection, whose principal and address never change.
@@ -45,42 +41,14 @@ struct Handles {
     rows: Vec<Handle>,
     /// The index of the row that was used last.
     last: usize,
-    /// It has counted bytes since [`take_has_moved_records`].
-    has_moved_records: bool,
-    /// The same for [`take_has_fetched_without_wait`].
-    has_fetched_without_wait: bool,
-    /// Number of times that it was told a coordinator.
-    lookups: u8,
     /// Those of the request that is being handled.
     notes: Vec<Note>,
-    membership: Option<Membership>,
-}
-
-/// The group that a connection has joined, and has not left.
-#[derive(Debug)]
-pub(crate) struct Membership {
-    pub(crate) group: Box<str>,
-    /// `None` if the member has come from another connection.
-    pub(crate) joined: Option<Duration>,
-    pub(crate) stage: Stage,
-}
-
-/// How far a member has got.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stage {
-    /// It has got MEMBER_ID_REQUIRED, and has yet to join with that id.
-    Pending,
-    /// It has joined a classic group, and has not asked for its assignment yet.
-    Joining,
-    Member,
 }
 
 #[derive(Debug)]
 struct Handle {
     topic_id: u128,
     topic: Arc<str>,
-    /// The number of partitions that the topic had when the connection first used it.
-    partitions: usize,
     counters: Arc<Counters>,
 }
 
@@ -100,24 +68,6 @@ pub(crate) fn keep<F: Future>(mut connection: Pin<&mut F>) -> impl Future<Output
 /// The topic in which the current connection has last counted bytes.
 pub(crate) fn last_topic() -> Option<Arc<str>> {
     with_current(|handles| Some(Arc::clone(&handles.rows.get(handles.last)?.topic)))?
-}
-
-/// Whether the current connection had already used `topic` when this partition was added to it.
-pub(super) fn is_added_partition(topic: &Topic, index: PartitionIndex) -> bool {
-    let known = with_current(|handles| {
-        let row = (handles.rows.iter()).find(|it| it.topic_id == topic.id.0.as_u128());
-        row.map(|it| it.partitions)
-    });
-    (known.flatten()).is_some_and(|count| usize::try_from(index.0).is_ok_and(|it| it >= count))
-}
-
-/// The current connection ends soon after it was opened. That counts for the topic that it has used last.
-pub(crate) fn count_short_life() {
-    with_current(|handles| {
-        if let Some(row) = handles.rows.get(handles.last) {
-            row.counters.short_lives.fetch_add(1, Ordering::Relaxed);
-        }
-    });
 }
 
 #[inline]
@@ -158,67 +108,6 @@ pub(crate) fn take_notes() -> Vec<Note> {
     with_current(|handles| std::mem::take(&mut handles.notes)).unwrap_or_default()
 }
 
-/// Whether the current connection has written or read records since the last call.
-pub(crate) fn take_has_moved_records() -> bool {
-    with_current(|handles| std::mem::take(&mut handles.has_moved_records)).unwrap_or(true)
-}
-
-/// The current connection has sent a fetch that hardly waits for records.
-pub(crate) fn fetched_without_wait() {
-    with_current(|handles| handles.has_fetched_without_wait = true);
-}
-
-/// Whether it has done so since the last call.
-pub(crate) fn take_has_fetched_without_wait() -> bool {
-    with_current(|handles| std::mem::take(&mut handles.has_fetched_without_wait)).unwrap_or(false)
-}
-
-/// The current connection is told a coordinator. Returns whether that has happened twice before, which tells a client that
-/// retries from a script that runs again and again.
-pub(crate) fn repeats_lookup() -> bool {
-    let lookups = with_current(|handles| {
-        handles.lookups = handles.lookups.saturating_add(1);
-        handles.lookups
-    });
-    lookups.is_some_and(|it| it > 2)
-}
-
-/// The current connection joins a group, unless it has done so before.
-pub(crate) fn begin_membership(membership: Membership) {
-    with_current(|handles| {
-        handles.membership.get_or_insert(membership);
-    });
-}
-
-/// `None` if the current connection has not joined a group.
-pub(crate) fn stage() -> Option<Stage> {
-    with_current(|handles| Some(handles.membership.as_ref()?.stage))?
-}
-
-/// The group that the current connection has joined.
-pub(crate) fn joined_group() -> Option<Box<str>> {
-    with_current(|handles| Some(handles.membership.as_ref()?.group.clone()))?
-}
-
-pub(crate) fn set_stage(stage: Stage) {
-    with_current(|handles| {
-        if let Some(membership) = &mut handles.membership {
-            membership.stage = stage;
-        }
-    });
-}
-
-/// The current connection is no longer a member.
-pub(crate) fn end_membership() -> Option<Membership> {
-    with_current(|handles| handles.membership.take())?
-}
-
-/// The same if `is_over`. Returns whether a membership has ended.
-pub(crate) fn end_membership_if(is_over: impl FnOnce(&Membership) -> bool) -> bool {
-    with_current(|handles| handles.membership.take_if(|it| is_over(it)))
-        .is_some_and(|it| it.is_some())
-}
-
 impl ClientUsage {
     /// Count bytes of records that the client of a request has written or read.
     #[inline]
@@ -237,16 +126,12 @@ impl ClientUsage {
             let Some(mut handles) = current.replace(None) else {
                 return;
             };
-            handles.has_moved_records = true;
             let counters = match handles.find(context, topic) {
                 Some(counters) => counters,
                 None => handles.open(self, context, topic),
             };
-            let is_out = matches!(direction, Direction::Out(_));
+            let is_out = matches!(direction, Direction::Out);
             counters.bytes[usize::from(is_out)].fetch_add(bytes, Ordering::Relaxed);
-            if let Direction::Out(Some(position)) = direction {
-                lock(&counters.refetches).served(position, context.connection.peer_addr.port());
-            }
             current.set(Some(handles));
         });
     }
@@ -299,7 +184,6 @@ impl Handles {
         let handle = Handle {
             topic_id: topic.id.0.as_u128(),
             topic: Arc::clone(&topic.name),
-            partitions: topic.partition_count(),
             counters: lock(&usage.table).counters(client, &topic.name, now),
         };
         if self.rows.len() >= MAX_ROWS {

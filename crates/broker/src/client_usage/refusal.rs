@@ -43,26 +43,12 @@ pub(crate) enum Cause {
     Connection(&'static str),
     /// A quota mutes the client for so long that its requests time out.
     Throttled,
-    /// The client closes its connection instead of reading the response of this API.
-    Abandoned(&'static str),
-    /// A new member of a group disconnects without leaving it, or leaves before it has an assignment.
-    Vanished,
-    /// A consumer is told to read from a follower, and asks the leader again.
-    IgnoredReplica,
-    /// A consumer goes back, and fetches records that it has already got.
-    Rewound,
     /// A producer aborts a transaction.
     Aborted,
-    /// A batch is acknowledged without being stored, because it looks like a retry.
-    Duplicate,
-    /// The client repeats a request of this API in a tight loop, without moving records.
-    BusyLoop(&'static str),
     /// The responses of this API keep taking long.
     Slow(&'static str),
     /// The same, for several seconds each.
     Stalled(&'static str),
-    /// An admin client is told that something exists, or that it does not. That is of interest only if it keeps asking.
-    Repeated,
     /// Any other fault of the client. The error code tells which.
     Request,
     /// The request is valid, but the cluster cannot serve it.
@@ -81,7 +67,7 @@ impl Cause {
 
     /// Whether it only tells who is at fault, so that the error code has to tell the rest.
     pub(super) fn is_general(self) -> bool {
-        matches!(self, Self::Request | Self::Repeated) || self.is_of_cluster()
+        self == Self::Request || self.is_of_cluster()
     }
 }
 

@@ -55,10 +55,6 @@ impl Entry {
             _ if self.is_of_any_subject => false,
             // Kafka Streams looks for its internal topics before it creates them.
             (Cause::MissingTopic, _) if is_of_streams(&last.subject) => false,
-            // A slow crash loop takes minutes to become lasting.
-            (Cause::Vanished, _) => {
-                streak.span() >= RETRIED_FOR && streak.is_recent_but_not_lasting(now)
-            }
             // A producer that is fenced once can write nothing more.
             (_, Some((_, error))) if is_fencing(error) && streak.is_given_up(now) => true,
             _ => streak.is_isolated(now),
@@ -117,11 +113,6 @@ impl Streaks {
         }
         let key = self.key_of(&failing);
         add(&mut self.refusals, key, failing, refusal.pattern, now);
-    }
-
-    pub(super) fn retract(&mut self, client: &Client, refusal: &Refusal<'_>) {
-        let key = self.key_of(&Failing::new(client, refusal));
-        self.refusals.remove(&key);
     }
 
     fn key_of(&self, refusal: &Failing) -> u64 {
@@ -204,8 +195,7 @@ impl Streaks {
         let all = all.filter(|it| it.is_isolated(now));
         let given_up = self.retries.values().filter(|it| {
             let error = it.last_error_before_giving_up(now);
-            it.last.cause != Cause::Repeated
-                && error.is_some_and(|(api, error)| needs_recovery(api, error))
+            error.is_some_and(|(api, error)| needs_recovery(api, error))
         });
         let all = all.chain(given_up);
         let mut entries = Vec::from_iter(all.filter(|it| it.last.is_of_application()));
@@ -410,16 +400,6 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_vanishes_a_second_time_is_isolated() {
-        let mut streaks = Streaks::default();
-        let counts = [0, 55].map(Duration::from_secs).map(|now| {
-            streaks.refused(&client("shipper"), &Refusal::of_vanished_member("g"), now);
-            streaks.isolated(now).len()
-        });
-        assert_eq!(counts, [0, 1]);
-    }
-
-    #[test]
     fn the_same_failure_in_many_topics_is_listed_for_three() {
         let mut streaks = Streaks::default();
         for second in [0, 5, 10] {
@@ -495,19 +475,6 @@ mod tests {
             let subjects = lasting(&streaks, 10).into_iter().map(|it| it.subject);
             assert_eq!(Vec::from_iter(subjects), ["c"]);
         }
-    }
-
-    #[test]
-    fn clients_that_abandon_responses_for_different_reasons_are_kept_apart() {
-        let mut streaks = Streaks::default();
-        let late = Refusal::of_late_response("Fetch", Duration::from_secs(60));
-        let large = Refusal::of_large_response("Fetch", 4 << 20);
-        for second in 0..=20 {
-            streaks.refused(&client("hasty"), &late, Duration::from_secs(second));
-            streaks.refused(&client("small"), &large, Duration::from_secs(second));
-        }
-        let counts = lasting(&streaks, 20).into_iter().map(|it| it.clients.len());
-        assert_eq!(Vec::from_iter(counts), [1, 1]);
     }
 
     #[test]

@@ -4,18 +4,15 @@
 //! clients with ever new ids push out each other, and not the client that floods a topic or keeps being refused.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla_protocol::declared::ottla_usage::{OttlaUsageResponse, UsageRow};
 
-use super::churn::ShortLives;
 use super::meter::{Meter, Periods};
-use super::refetches::{Refetch, Refetches};
 use super::refusal::Refusal;
 use super::{Client, abridged, cut};
-use crate::lock::lock;
 use crate::quota::QuotaKind;
 
 pub(super) const MAX_ROWS: usize = 10_000;
@@ -29,9 +26,6 @@ const TROUBLE_BYTES: u64 = 4096;
 pub(super) struct Counters {
     /// Bytes in and out that are not in the row's meters yet.
     pub(super) bytes: [AtomicU64; 2],
-    /// The same for the short-lived connections that have ended.
-    pub(super) short_lives: AtomicU64,
-    pub(super) refetches: Mutex<Refetches>,
     is_dropped: AtomicBool,
 }
 
@@ -48,7 +42,6 @@ struct Row {
     counters: Arc<Counters>,
     /// In and out.
     bytes: [Meter; 2],
-    short_lives: Meter,
     /// Requests that were refused or throttled.
     troubles: Meter,
     refusals: u64,
@@ -74,8 +67,6 @@ impl Row {
                 self.last_active = now;
             }
         }
-        let short_lives = self.counters.short_lives.swap(0, Ordering::Relaxed);
-        self.short_lives.add(short_lives);
     }
 
     fn trouble(&mut self, reason: &str, private_reason: &str, now: Duration) {
@@ -167,30 +158,9 @@ impl Table {
         self.rows.retain(|_, row| {
             row.collect(now);
             row.bytes.iter_mut().for_each(Meter::begin_period);
-            row.short_lives.begin_period();
             row.troubles.begin_period();
-            lock(&row.counters.refetches).sample(now);
             now < row.last_active + KEPT
         });
-    }
-
-    /// The clients that keep fetching one position of a topic.
-    pub(super) fn refetching(&self) -> impl Iterator<Item = (&Client, &str, Refetch)> {
-        self.rows.iter().filter_map(|((client, topic), row)| {
-            let refetch = lock(&row.counters.refetches).lasting()?;
-            Some((client, &**topic, refetch))
-        })
-    }
-
-    /// The recent number of short-lived connections of each row.
-    pub(super) fn short_lives(&self) -> impl Iterator<Item = ShortLives<'_>> {
-        let rows = self.rows.iter();
-        rows.map(|((client, topic), row)| ShortLives {
-            client,
-            topic,
-            count: row.short_lives.recent(),
-            has_written: row.bytes[0].total() > 0,
-        })
     }
 
     /// The rows of one topic or of all, in no order.

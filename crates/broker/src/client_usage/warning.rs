@@ -4,11 +4,10 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::record::batch::BatchHeader;
 
+use super::advice;
 use super::error_class::{Work, classify};
 use super::failing::Failing;
-use super::refetches::Refetch;
 use super::refusal::{Cause, failure_of, named_resource};
-use super::{Client, advice};
 use crate::metadata::image::MetadataImage;
 use crate::security::{Operation, ResourceType};
 use crate::telemetry::events::words::counted;
@@ -27,17 +26,8 @@ impl Failing {
             Cause::Denied { .. } => Kind::AccessDenied,
             Cause::Connection("authentication" | "session_expired") => Kind::LoginFailing,
             Cause::Connection(_) => Kind::ConnectionsRefused,
-            Cause::Request
-            | Cause::Repeated
-            | Cause::Routine
-            | Cause::Throttled
-            | Cause::Abandoned(_) => Kind::RequestsRefused,
-            Cause::Vanished
-            | Cause::IgnoredReplica
-            | Cause::Rewound
-            | Cause::Aborted
-            | Cause::Duplicate
-            | Cause::BusyLoop(_) => Kind::ClientLooping,
+            Cause::Request | Cause::Routine | Cause::Throttled => Kind::RequestsRefused,
+            Cause::Aborted => Kind::ClientLooping,
             Cause::Slow(_) | Cause::Stalled(_) => Kind::RequestsSlow,
             Cause::Cluster => match work.filter(|_| self.is_of_topic()) {
                 Some(Work::Write) => Kind::WritesFailing,
@@ -67,14 +57,7 @@ impl Failing {
     /// The note for a refusal that is not lasting.
     pub(crate) fn note(&self, image: &MetadataImage) -> Problem {
         let clients = self.who().1;
-        let text = if self.cause == Cause::Vanished {
-            format!(
-                "group {} has recently lost {clients} more than once",
-                named(&self.subject)
-            )
-        } else {
-            format!("{} have failed recently", self.requests(&clients))
-        };
+        let text = format!("{} have failed recently", self.requests(&clients));
         Problem {
             text,
             severity: Severity::Note,
@@ -140,7 +123,6 @@ impl Failing {
         let names_user = names_user && !self.user.is_empty() && !self.cause.is_of_cluster();
         let severity = match self.cause {
             Cause::Misconfigured => Severity::Problem,
-            Cause::BusyLoop(_) | Cause::Repeated | Cause::Rewound => Severity::Note,
             Cause::Stalled(_) => Severity::Warning,
             // Tools ask for the configs of all that they see, and most do without those that they are denied.
             Cause::Denied {
@@ -178,19 +160,9 @@ impl Failing {
             Cause::Denied { operation, .. } => {
                 format!("{operation} on {resource} keeps being denied to {clients}")
             }
-            Cause::Abandoned(api) => {
-                format!("the {api} requests of {clients} keep being abandoned")
-            }
-            Cause::Vanished => format!("{resource} keeps losing {clients}"),
-            Cause::IgnoredReplica => format!("{requests} keep being redirected"),
-            Cause::Rewound => format!("the fetches of {clients} keep going back in {resource}"),
             Cause::Aborted => {
                 format!("the transactions of {resource} keep being aborted by {clients}")
             }
-            Cause::Duplicate => {
-                format!("{resource} keeps dropping batches of {clients} as duplicates")
-            }
-            Cause::BusyLoop(api) => format!("the {api} requests of {clients} come in a busy loop"),
             Cause::Slow(api) => format!("the {api} {} are slow", self.requests(clients)),
             Cause::Stalled(api) => format!(
                 "the {api} {} keep taking several seconds, and may time out",
@@ -210,7 +182,6 @@ impl Failing {
                 format!("{requests} keep timing out")
             }
             Cause::Request | Cause::Routine => format!("{requests} keep being refused"),
-            Cause::Repeated => format!("{requests} keep getting the same error"),
             _ if self.subject.is_empty() => format!("{requests} keep being refused"),
             Cause::TooLarge => {
                 format!("{resource} keeps refusing the records of {clients} as too large")
@@ -228,7 +199,6 @@ impl Failing {
             classify(api, *error).is_some_and(|(cause, _)| cause == self.cause)
         };
         let answer = self.answer.filter(is_usual);
-        let answer = answer.filter(|_| self.cause != Cause::Repeated);
         answer.map_or(("", ""), |(api, error)| advice::of(api, error))
     }
 
@@ -350,36 +320,9 @@ impl Failing {
                 "Look at the CPU and the disks of the brokers, and at the network between them. `ottla cluster clients` shows \
                  who causes the load."
             }
-            Cause::Abandoned(_) => {
-                "Look at the client's log. The response may exceed its memory, its timeout, or a limit such as \
-                 receive.message.max.bytes. A batch is sent whole even if it is larger than fetch.max.bytes."
-            }
-            Cause::Vanished => {
-                "The application crashes, is killed, or exits without closing its consumer. Static members and Kafka Streams \
-                 do not leave even after a clean shutdown. Look at any other warnings and at its log, and check for OOM kills \
-                 and failing liveness probes. Each time, its partitions wait until its session has timed out."
-            }
-            Cause::IgnoredReplica => {
-                "Check that the client can reach the advertised address of that broker. If it can, its library may have \
-                 outdated metadata or may mishandle follower fetching: restart it, upgrade it, or remove client.rack."
-            }
-            Cause::Rewound => {
-                "That costs bandwidth, and it may process records twice. It may seek back to retry, drop what it has \
-                 prefetched each time that it pauses, or start again from its commits in each rebalance. If its log shows \
-                 none of that, upgrade its library."
-            }
             Cause::Aborted => {
                 "The producer asks for these aborts itself, or it keeps restarting with a transaction open. Unless another \
                  warning names an error that it gets, its log has the reason."
-            }
-            Cause::Duplicate => {
-                "If the producer's log shows timeouts or disconnects, these are harmless retries: raise its \
-                 request.timeout.ms, or check its network. Otherwise it reuses sequence numbers for new records, and these \
-                 are lost: upgrade its library, or send one batch at a time."
-            }
-            Cause::Repeated => {
-                "That is normal for a tool that polls. Otherwise the client does not handle this answer, has a wrong name, or \
-                 uses the wrong cluster, and its log should show the error."
             }
             Cause::ReadOnly => "Let the producer write to another topic, or stop it.",
             Cause::Request | Cause::Cluster | Cause::InvalidBatch
@@ -393,7 +336,7 @@ impl Failing {
             Cause::Request if self.reason.is_empty() => {
                 "`ottla cluster clients` or the client's log may have more details."
             }
-            Cause::Request | Cause::Routine | Cause::BusyLoop(_) => {
+            Cause::Request | Cause::Routine => {
                 "Retrying does not help until that is corrected, in the client or in the cluster."
             }
             Cause::Cluster | Cause::Misconfigured => advice::OF_CLUSTER,
@@ -466,68 +409,6 @@ impl Failing {
     }
 }
 
-/// The note for a client that has been served the same position many times. Monitoring tools do that on purpose.
-pub(super) fn of_refetches(
-    client: &Client,
-    topic: &str,
-    refetch: Refetch,
-    batch: Option<BatchHeader>,
-) -> Problem {
-    let Refetch {
-        at,
-        times,
-        reconnects,
-    } = refetch;
-    let address = client.address.to_string();
-    let name = if client.id.is_empty() {
-        &address
-    } else {
-        &*client.id
-    };
-    let text = format!(
-        "client {} keeps fetching the same records of topic {topic}",
-        named(name)
-    );
-    let (connections, advice) = if 2 * reconnects >= times {
-        (
-            "often on a new connection",
-            "Unless that is intended, look at the client's log for why it starts over. For example, the program may restart \
-             before it commits, crash on a record that it cannot decompress or process, start a new consumer for each \
-             attempt, or time out while it reads. Check whether it closes the earlier ones.",
-        )
-    } else {
-        (
-            "mostly on the same connection",
-            "Unless that is intended, look at the client's log. For example, it may fail to decompress, deserialize or \
-             process a record, time out before it stores its position, seek back, or commit the offset of its last record \
-             instead of the next one.",
-        )
-    };
-    let if_aborted = "a consumer with read_committed gets no records, and has to keep polling instead of seeking back.";
-    let advice = if batch.is_some_and(|it| it.is_control()) {
-        format!(
-            "If an aborted transaction follows that marker, {if_aborted} Otherwise look at the client's log. It may fail on a \
-             later record, or its library may not step over a marker unless the same response has a record: upgrade that, or \
-             raise max.partition.fetch.bytes."
-        )
-    } else if batch.is_some_and(|it| it.is_transactional()) {
-        format!("That batch is part of a transaction. If it was aborted, {if_aborted} {advice}")
-    } else {
-        advice.to_owned()
-    };
-    let contents = batch.map(|it| format!(", which has {}", contents_of(&it)));
-    let detail = format!(
-        "{times} times from offset {} of partition {}{}, {connections}; last from {address}",
-        at.offset,
-        at.partition,
-        contents.unwrap_or_default()
-    );
-    Problem::new(Kind::ClientLooping, Subject::Client(name.to_owned()), text)
-        .with_detail(detail)
-        .with_advice(advice)
-        .with_severity(Severity::Note)
-}
-
 /// What may keep a batch from being read.
 pub(crate) fn contents_of(batch: &BatchHeader) -> String {
     if batch.is_control() {
@@ -556,7 +437,7 @@ pub(super) fn is_of_streams(topic: &str) -> bool {
 }
 
 /// The one of `topics` of which `name` may be a misspelling.
-pub(super) fn similar<'a>(name: &str, topics: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+fn similar<'a>(name: &str, topics: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let plain = |name: &str| name.trim().to_lowercase().replace(['.', '_'], "-");
     let (name, most) = (plain(name), if name.len() < 8 { 1 } else { 2 });
     let near = topics.filter(|topic| topic.len().abs_diff(name.len()) <= most);

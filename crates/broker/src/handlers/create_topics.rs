@@ -18,7 +18,6 @@ use super::{
     Errors, Handler, ThrottleTime, denied, mirror_topics, protected_topics, undelete_topic,
 };
 use crate::broker::Broker;
-use crate::client_usage::Client;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
 
@@ -66,7 +65,6 @@ impl Handler for CreateTopics {
         let validate_only = request.validate_only;
         let topics = request.topics.iter();
         let names: Vec<_> = topics.map(|topic| topic.name.clone()).collect();
-        note_smaller_topics(broker, context, &request);
         let response = limited.client().create_topics(request).await;
         let mut response = response.unwrap_or_else(|_| {
             let stopped = names
@@ -97,27 +95,6 @@ impl Handler for CreateTopics {
         }));
         limited.apply_throttle(response.throttle_time_ms);
         response
-    }
-}
-
-/// TOPIC_ALREADY_EXISTS is an expected answer, unless the topic is not what the client needs.
-fn note_smaller_topics(
-    broker: &Broker,
-    context: &RequestContext<'_>,
-    request: &CreateTopicsRequest,
-) {
-    let image = broker.metadata().image();
-    for topic in &request.topics {
-        let wanted = usize::try_from(topic.num_partitions).unwrap_or(0);
-        if image
-            .topics
-            .by_name(&topic.name)
-            .is_some_and(|it| it.partition_count() < wanted)
-        {
-            broker
-                .usage
-                .found_existing(Client::of(context), &topic.name, wanted);
-        }
     }
 }
 

@@ -34,10 +34,10 @@ use super::current_leader::CurrentLeaders;
 use super::outcomes::{About, NO_MESSAGE, Outcomes, either};
 use super::{Api, Reply, ResponseFuture};
 use crate::broker::Broker;
-use crate::client_usage::reader::Reader;
-use crate::client_usage::{handles, is_of_ottla};
+use crate::client_usage::is_of_ottla;
 use crate::faults;
 use crate::partition::Isolation;
+use crate::partition::consumer_positions::{ConsumerFetch, FetchOutcome};
 use crate::partition::delayed_fetch::DelayedFetch;
 use crate::partition::fetch_session::FetchSession;
 use crate::partition::waiters::Wakeup;
@@ -67,8 +67,6 @@ pub(super) use max_bytes::of_response as max_response_bytes;
 
 /// First version whose responses name the current leader.
 const CURRENT_LEADER_FROM: i16 = 16;
-/// A consumer that waits no longer than this for records can be in a busy loop.
-const SHORT_WAIT: Duration = Duration::from_millis(5);
 
 /// The entry in [`super::APIS`].
 pub(super) const API: Api = Api {
@@ -227,27 +225,29 @@ impl<'a> Fetch<'a> {
         Fetched::new(found.asked, found.read, SessionUpdate::next(session, epoch))
     }
 
-    /// Record the offsets that a consumer has asked for.
+    /// Record the offsets that a consumer has asked for. Our commands only look at records.
     fn note_offsets(&self, asked: &RequestedPartitions, read: &Read) {
-        if !matches!(self.fetcher, Fetcher::Consumer) {
+        let connection = self.context.connection;
+        if !matches!(self.fetcher, Fetcher::Consumer) || is_of_ottla(connection) {
             return;
         }
-        let Some(reader) = Reader::new(&self.broker.usage, self.context, self.rack.is_some())
-        else {
-            return;
-        };
-        if self.min_bytes == 0 || self.max_wait <= SHORT_WAIT {
-            handles::fetched_without_wait();
-        }
+        let client = self.broker.usage.hash(self.context.client());
+        let time = self.broker.clock().monotonic();
         let mut reads = read.partitions.iter();
         for topic in &asked.topics {
             for (wanted, read) in topic.wanted.partitions.iter().zip(&mut reads) {
-                if let (Ok(found), Some(partition)) = (&topic.found, topic.partition(wanted)) {
-                    let is_refused = read.status.error_code != 0;
-                    reader.fetched(found, partition, wanted, read.outcome(wanted), is_refused);
-                    if let Some(replica) = read.status.preferred_read_replica {
-                        reader.redirected(partition, replica);
-                    }
+                if let Some(partition) = topic.partition(wanted) {
+                    partition.consumer_positions.record(ConsumerFetch {
+                        client,
+                        port: connection.peer_addr.port(),
+                        offset: wanted.fetch_offset,
+                        max_bytes: wanted.partition_max_bytes,
+                        outcome: match self.rack {
+                            Some(_) => FetchOutcome::Unknown,
+                            None => read.outcome(wanted),
+                        },
+                        time,
+                    });
                 }
             }
         }

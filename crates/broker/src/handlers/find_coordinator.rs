@@ -13,13 +13,11 @@ use super::nodes::{Node, nodes};
 use super::outcomes::About;
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
-use crate::client_usage::handles::{invalid_request, repeats_lookup};
-use crate::client_usage::lookups::Target;
-use crate::client_usage::{Client, cut};
+use crate::client_usage::handles::invalid_request;
 use crate::coordinator::share::message::SharePartitionKey;
 use crate::metadata::controller::error_text;
 use crate::request::RequestContext;
-use crate::security::{Operation, Resource, ResourceType};
+use crate::security::{Operation, Resource};
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::find_coordinator_response::Coordinator;
@@ -111,35 +109,8 @@ impl Handler for FindCoordinator {
                 _ => broker.transactions().coordinator_of(&image, key),
             };
             let node = nodes.iter().find(|node| Some(node.id) == coordinator);
-            let node = node.ok_or(ResponseError::CoordinatorNotAvailable)?;
-            if keys.len() == 1 {
-                note_lookup(broker, context, request.key_type, key, node);
-            }
-            Ok(node)
+            node.ok_or(ResponseError::CoordinatorNotAvailable)
         })
-    }
-}
-
-/// A client that keeps asking may be unable to reach `node`.
-fn note_lookup(
-    broker: &Broker,
-    context: &RequestContext<'_>,
-    key_type: i8,
-    key: &str,
-    node: &Node,
-) {
-    let resource_type = match key_type {
-        GROUP => ResourceType::Group,
-        TRANSACTION => ResourceType::TransactionalId,
-        _ => return,
-    };
-    if repeats_lookup() {
-        let target = Target::Coordinator {
-            resource_type,
-            key: cut(key).into(),
-            broker: node.destination(),
-        };
-        (broker.usage).looked_up(Client::of(context), context.connection, target);
     }
 }
 

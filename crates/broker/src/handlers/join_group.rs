@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
-use super::group_membership::{note_member_id_required, note_membership};
+use super::group_membership::note_membership;
 use super::group_request::{ask, origin};
 use super::outcomes::About;
 use super::{Errors, Handler, ThrottleTime};
@@ -56,12 +56,6 @@ impl Handler for JoinGroup {
                     _ => None,
                 });
                 let response = response.await;
-                let is_pending = |it: &JoinGroupResponse| {
-                    it.error_code == ResponseError::MemberIdRequired.code()
-                };
-                if response.as_ref().is_ok_and(is_pending) {
-                    note_member_id_required(broker, context, &group);
-                }
                 response.unwrap_or_else(|error| refused(error).with_member_id(member_id))
             }
             false => refused(ResponseError::GroupAuthorizationFailed),

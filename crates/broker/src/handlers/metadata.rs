@@ -38,11 +38,9 @@ use super::outcomes::{About, NO_MESSAGE, either};
 use super::partition_view;
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
-use crate::client_usage::Client;
 use crate::client_usage::handles;
 use crate::client_usage::handles::invalid_request;
 use crate::client_usage::is_of_ottla;
-use crate::client_usage::lookups::Target;
 use crate::client_usage::note::Note;
 use crate::client_usage::refusal::Cause;
 use crate::metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
@@ -118,9 +116,6 @@ impl Handler for Metadata {
             }
             _ => Vec::new(),
         };
-        for (topic, _) in created.iter().filter(|(_, code)| *code == 0) {
-            broker.usage.auto_created(Client::of(context), topic);
-        }
         let image = metadata.cache.image();
         let mut nodes = nodes(metadata, &image, context.connection, false);
         nodes.retain(|node| !is_aside || node.id != metadata.node_id());
@@ -154,9 +149,7 @@ impl Handler for Metadata {
                 if !created.is_empty() && hides_created(metadata) {
                     hide_created(&mut topics, &created);
                 }
-                if denied.is_empty() {
-                    note_lookup(broker, context, &topics, &nodes);
-                }
+
                 topics
             }
         };
@@ -200,41 +193,6 @@ impl Handler for Metadata {
         );
         response
     }
-}
-
-/// A client that keeps asking may be unable to reach the leaders. An error in the response is a reason to ask again.
-fn note_lookup(
-    broker: &Broker,
-    context: &RequestContext<'_>,
-    topics: &[MetadataResponseTopic],
-    nodes: &[Node],
-) {
-    let record = |target| (broker.usage).looked_up(Client::of(context), context.connection, target);
-    if topics.is_empty() {
-        let image = broker.metadata().cache.image();
-        let fenced = image.cluster.brokers().filter(|it| it.record().fenced);
-        let ids = Vec::from_iter(fenced.map(|it| it.id().0));
-        if !ids.is_empty() {
-            record(Target::Missing(ids));
-        }
-        return;
-    }
-    let partitions = topics.iter().flat_map(|it| &it.partitions);
-    let has_error = topics.iter().any(|it| it.error_code != 0)
-        || partitions.clone().any(|it| it.error_code != 0);
-    // Some clients list their topics in a new order each time.
-    let first = topics.iter().filter_map(|it| it.name.as_ref()).min();
-    let Some(first) = first.filter(|_| !has_error) else {
-        return;
-    };
-    let leaders: HashSet<_> = partitions.map(|it| it.leader_id.0).collect();
-    let leaders = nodes.iter().filter(|it| leaders.contains(&it.id.0));
-    let target = Target::Leaders {
-        topic: first.as_str().into(),
-        more_topics: topics.len() - 1,
-        brokers: leaders.map(Node::destination).collect(),
-    };
-    record(target);
 }
 
 /// Make the client ask again for the topics that its request has `created`.

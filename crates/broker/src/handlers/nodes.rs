@@ -3,7 +3,6 @@
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 
-use crate::client_usage::lookups::Destination;
 use crate::metadata::image::{BrokerRegistration, MetadataImage};
 use crate::metadata::service::MetadataService;
 use crate::request::ConnectionContext;
@@ -21,15 +20,6 @@ pub(super) struct Node {
     pub rack: Option<StrBytes>,
     /// Whether the broker is fenced.
     pub is_fenced: bool,
-}
-
-impl Node {
-    pub(super) fn destination(&self) -> Destination {
-        Destination {
-            id: self.id.0,
-            address: format!("{}:{}", self.host, self.port),
-        }
-    }
 }
 
 /// The brokers that have the listener of `connection`, sorted by id. Fenced brokers are included on request.

@@ -53,7 +53,6 @@ impl Handler for OffsetCommit {
     fn about(request: &Self::Request) -> About {
         About {
             instance_id: request.group_instance_id.as_deref().map(copy),
-            lacks_member_id: request.member_id.is_empty(),
             ..About::group(&request.group_id)
         }
     }

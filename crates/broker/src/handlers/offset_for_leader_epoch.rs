@@ -66,15 +66,6 @@ impl Handler for OffsetForLeaderEpoch {
             };
             let partitions =
                 Vec::from_iter(wanted.partitions.iter().map(|query| respond(&topic, query)));
-            if request.replica_id.0 < 0
-                && let Some(query) = wanted.partitions.first()
-                && let Some(answer) = partitions.first()
-                && answer.error_code == 0
-            {
-                broker
-                    .usage
-                    .validated(context, &wanted.topic, query, answer);
-            }
             OffsetForLeaderTopicResult::default()
                 .with_partitions(partitions)
                 .with_topic(wanted.topic)

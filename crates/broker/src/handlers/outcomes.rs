@@ -37,8 +37,6 @@ use crate::telemetry::problem::{PROBING_CLIENT_ID, named};
 pub(super) struct About {
     pub(super) group: Option<StrBytes>,
     pub(super) instance_id: Option<StrBytes>,
-    /// It commits without a member id, as librdkafka does when it has given up its session.
-    pub(super) lacks_member_id: bool,
     pub(super) transactional_id: Option<StrBytes>,
     /// The epoch that a transactional producer has sent.
     pub(super) producer_epoch: Option<i16>,
@@ -362,11 +360,6 @@ impl<'a> Outcomes<'a> {
         };
         self.recorded += 1;
         let (resource_type, subject) = self.resource(is_of_whole, error, &topic);
-        let is_of_member = resource_type == ResourceType::Group && !self.about.lacks_member_id;
-        if is_of_member && error != E::RebalanceInProgress {
-            // The error explains why the member disconnects.
-            handles::end_membership();
-        }
         // Some responses only repeat the name of their error, or its default message.
         let message = message.filter(|it| **it != sent.to_string() && **it != error_text(sent));
         let reason = note.map(|it| &*it.reason).or(message).unwrap_or_default();

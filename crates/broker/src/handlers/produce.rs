@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
+use ottla_protocol::ids::{Offset, PartitionIndex, Timestamp, TopicId};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
@@ -31,10 +31,10 @@ use super::current_leader::CurrentLeaders;
 use super::outcomes::{About, Outcomes, client_id_of, copy, either};
 use super::{Api, Reply, RequestError, ResponseFuture};
 use crate::broker::Broker;
+use crate::client_usage::advice;
 use crate::client_usage::handles::{self, Direction};
 use crate::client_usage::note::Note;
-use crate::client_usage::refusal::{Cause, Refusal};
-use crate::client_usage::{Client, advice};
+use crate::client_usage::refusal::Cause;
 use crate::coordinator::transaction::verification::{
     AddPartition, append_refusal, is_retriable, produce_error,
 };
@@ -452,9 +452,7 @@ impl TopicProduce<'_> {
         };
         let produced = produced
             .map_err(|error| self.not_appended(error, partition, index, header, expected, now))?;
-        if produced.info.duplicate {
-            self.note_duplicate(partition, produced.info.base_offset);
-        } else {
+        if !produced.info.duplicate {
             self.topic.counters.batch_appended(records, bytes);
             if header.is_some_and(|sent| sent.codec_id() != stored_codec) {
                 self.topic.counters.batch_converted(records);
@@ -542,17 +540,6 @@ impl TopicProduce<'_> {
             reason: format!("{reason}; the client tries again"),
             cause: refusal,
             ..code.into()
-        }
-    }
-
-    /// A batch repeats the one at `offset`. That is expected if an earlier leader has stored it, and could not answer.
-    #[cold]
-    fn note_duplicate(&self, partition: &Partition, offset: Offset) {
-        let previous = LeaderEpoch(partition.leader_epoch().0 - 1);
-        let taken_over = partition.end_offset_for_epoch(previous);
-        if taken_over.is_none_or(|(_, end)| end <= offset) {
-            let refusal = Refusal::of_duplicate(&self.topic.name, partition.id.partition.0);
-            (self.broker.usage).add_to_streak(&Client::of(self.context), &refusal);
         }
     }
 

@@ -161,7 +161,7 @@ async fn fetch(
     }
     for ((id, _), (_, result)) in &fetched {
         if let (Some(Ok(topic)), Ok(records)) = (topics.get(id), result) {
-            (broker.usage).count(context, topic, Direction::Out(None), records.len.into());
+            (broker.usage).count(context, topic, Direction::Out, records.len.into());
         }
     }
     let leaders = CurrentLeaders::new(broker.metadata(), context.connection);

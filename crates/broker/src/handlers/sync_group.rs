@@ -11,7 +11,6 @@ use super::group_request::ask;
 use super::outcomes::About;
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
-use crate::client_usage::handles;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse};
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
@@ -46,7 +45,6 @@ impl Handler for SyncGroup {
         if !broker.authorize(context, Operation::Read, Resource::Group(&group)) {
             return refused(ResponseError::GroupAuthorizationFailed);
         }
-        handles::set_stage(handles::Stage::Member);
         let request = GroupRequest::SyncGroup(request);
         let response = ask(broker, &group, request, |response| match response {
             GroupResponse::SyncGroup(response) => Some(response),

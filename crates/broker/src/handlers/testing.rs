@@ -160,7 +160,6 @@ pub(crate) fn broker_with(metadata: MetadataService, clock: Arc<dyn Clock>) -> B
             left_groups: Default::default(),
             committed_from_outside: Default::default(),
             standalone_consumers: Default::default(),
-            frequent_commits: Default::default(),
             controlled_shutdown: Default::default(),
             reply_handles: Default::default(),
         }),

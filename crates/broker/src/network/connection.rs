@@ -22,7 +22,6 @@ use std::time::Duration;
 use ottla_protocol::api::{self, RequestPrefix};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::ApiKey;
-use tokio::sync::oneshot;
 use tokio::time::{Instant, Sleep};
 
 use crate::broker::Broker;
@@ -47,28 +46,20 @@ use crate::request::response::{DeferredReply, Part, Reply, RequestError};
 use crate::request::thread_time::ThreadTime;
 use crate::telemetry::request::FetchedBy;
 use crate::telemetry::{ListenerMetrics, RequestTimes};
-use abandoned::FirstResponses;
 use authentication::OpenSession;
-use busy_loop::RequestRates;
 use closed::Closed;
 use dispatch::Handled;
-use long_poll::LongPolls;
 use slow_responses::SlowResponses;
 use sole_producer::{FlushShare, MAX_SAMPLE_TIME};
 
-mod abandoned;
-mod arrival;
 mod authentication;
-mod busy_loop;
 mod closed;
 mod dispatch;
-mod long_poll;
 mod node_permission;
 mod on_behalf;
 mod own_thread;
 mod slow_responses;
 mod sole_producer;
-mod wrong_listener;
 
 /// Maximum number of parked requests per connection. The Java client and librdkafka have at most five requests in flight.
 const MAX_PARKED: usize = 16;
@@ -112,14 +103,7 @@ pub struct Connection {
     just_answered: Option<Instant>,
     behind: Mutex<DropBehind>,
     read_ahead: ReadAhead,
-    first_responses: FirstResponses,
-    request_rates: RequestRates,
     slow_responses: SlowResponses,
-    long_polls: LongPolls,
-    /// From then on, a request tells `ClientUsage` again that the client reaches this node.
-    next_arrival: Instant,
-    /// Tells `wrong_listener.rs` that the client has a use for a controller.
-    on_controller_request: Option<oneshot::Sender<()>>,
     /// Client id of a request that was refused without a response.
     refused_client: Option<String>,
     /// The API and the version of that request, if the broker supports them.
@@ -181,7 +165,6 @@ impl Connection {
             broker,
             network,
             lent: LentSocket::new(&handle, &stream),
-            next_arrival: handle.opened(),
             handle,
             stream,
             context,
@@ -199,11 +182,7 @@ impl Connection {
             just_answered: None,
             behind: Mutex::default(),
             read_ahead: ReadAhead::default(),
-            first_responses: FirstResponses::default(),
-            request_rates: RequestRates::default(),
             slow_responses: SlowResponses::default(),
-            long_polls: LongPolls::default(),
-            on_controller_request: None,
             refused_client: None,
             refused_api: None,
         })
@@ -238,10 +217,7 @@ impl Connection {
                     self.flush_share = FlushShare::default();
                 }
                 Ok(()) => {
-                    let requests = std::pin::pin!(async {
-                        let served = self.serve_requests().await;
-                        served.inspect_err(|closed| self.note_short_life(closed))
-                    });
+                    let requests = std::pin::pin!(self.serve_requests());
                     served = handles::keep(requests).await;
                 }
             }
@@ -253,8 +229,6 @@ impl Connection {
             self.broker.partitions().suspect_file(file);
         }
         self.report(&closed);
-        self.note_early_close(&closed);
-        self.note_departure(&closed);
         let last: &[u8] = match closed {
             Closed::Frame(FrameError::Foreign(ForeignProtocol::Http)) => HTTP_RESPONSE,
             Closed::Unauthenticated(_) | Closed::SteppedAside => &[],
@@ -266,7 +240,6 @@ impl Connection {
     }
 
     async fn finish(&mut self, closed: Closed) -> Closed {
-        self.note_unacknowledged(&closed);
         // Appended batches are acknowledged, whatever ended the connection, unless sending failed.
         match closed {
             Closed::Send(_) => closed,
@@ -405,12 +378,6 @@ impl Connection {
             // It waits for the requests of the other members, which need memory too. Members have a limit of their own.
             frame.discharge();
         }
-        if received >= self.next_arrival {
-            self.note_arrival(api.name, &frame.bytes, received);
-        }
-        if let Some(time) = self.long_polls.take_wait(api.key, api.name, received) {
-            self.note_blocked_request(api.name, time);
-        }
         self.just_answered = None;
         let handled = self.dispatch(api, prefix, &frame).await;
         let handled = handled.inspect_err(|_| {
@@ -419,7 +386,7 @@ impl Connection {
         })?;
         // It may have waited for records that were written after the revocation. Other responses are sent, such as that
         // to a client which has changed its own password.
-        if long_poll::is_fetch(api.key) {
+        if api.key == ApiKey::Fetch as i16 || api.key == ApiKey::ShareFetch as i16 {
             self.check_credential()?;
         }
         let Handled {
@@ -462,16 +429,7 @@ impl Connection {
                     self.answer_all_parked().await?;
                     handled = Instant::now();
                 }
-                let is_first = self.first_responses.add(api.key);
-                if is_first && !is_of_node {
-                    self.watch_first_response(api.name, &reply);
-                }
-                if !is_of_node {
-                    self.count_rate(api, received);
-                }
-                if self.broker.controller_server().is_some() {
-                    self.expect_controller_request(api.key, is_first);
-                }
+
                 self.send_buffer.fit(&self.stream, || size_of_reply(&reply));
                 let is_exempt = api.is_exempt || is_of_node;
                 self.send_within_quota(reply, is_exempt, client_id).await?;
@@ -535,9 +493,7 @@ impl Connection {
         if (self.slow_responses).add(*key, name, request.local + request.remote) {
             self.note_slow_response(request);
         }
-        if !request.is_of_node {
-            self.long_polls.answered(*key, request.remote);
-        }
+
         let times = RequestTimes {
             local: request.local,
             remote: request.remote,

@@ -2,11 +2,9 @@
 
 use std::sync::{Arc, Weak};
 
-use tokio::time::Instant;
-
-use super::{NetworkResources, leaked_connections};
+use super::NetworkResources;
 use crate::security::sasl::oauthbearer::token_source::TokenSource;
-use crate::telemetry::problem::{Problems, Purpose};
+use crate::telemetry::problem::Problems;
 use crate::telemetry::{Collect, Page};
 
 /// Collects the use of the limits that a group of listeners shares.
@@ -52,10 +50,6 @@ impl Collect for NetworkSamples {
         found.add_limits(|page| self.collect(page));
         if let Some(network) = self.network.upgrade() {
             network.signing_keys.find_problems(found);
-            if found.purpose == Purpose::Report {
-                let connections = network.slots.connections();
-                found.extend(leaked_connections::problems(&connections, Instant::now()));
-            }
         }
         TokenSource::find_problems(found);
     }

@@ -26,7 +26,6 @@ use tokio::time::timeout;
 
 use super::access::Caller;
 use super::refusals;
-use super::repeated_requests::RepeatedRequests;
 use super::service::Service;
 use crate::client::schema_registry::{MEDIA_TYPE, OWN_SERVER};
 use crate::computation::spawn;
@@ -68,7 +67,6 @@ struct Listener {
     login: Option<Arc<UserLogin>>,
     /// A permit for each byte.
     bodies: Arc<Semaphore>,
-    repeated: RepeatedRequests,
 }
 
 /// The client of a connection.
@@ -127,7 +125,6 @@ impl BoundRegistry {
             tls: certificates
                 .of_listener(&self.model)
                 .filter(|_| self.is_https),
-            repeated: RepeatedRequests::default(),
             login: UserLogin::start(&service.broker, "the schema registry", &self.model, keys),
             bodies: Arc::new(Semaphore::new(MAX_LARGE_BODIES)),
             bound: self,
@@ -264,7 +261,6 @@ impl Listener {
         let principal = client.principal.clone();
         let mut response = match self.answer(&head, body, peer, client.principal).await {
             Ok(body) => {
-                (self.repeated).record(&self.service.broker, &head, (principal.name(), peer.host));
                 let mut response = http::content(StatusCode::OK, media_type, body);
                 response
                     .headers_mut()

@@ -207,7 +207,6 @@ pub(super) fn assemble(
             left_groups: Default::default(),
             committed_from_outside: Default::default(),
             standalone_consumers: Default::default(),
-            frequent_commits: Default::default(),
             controlled_shutdown: Default::default(),
             reply_handles: Default::default(),
         }),

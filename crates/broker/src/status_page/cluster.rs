@@ -27,7 +27,6 @@ use super::topics::{Retention, TopicRow};
 use super::visitor::Visitor;
 use crate::broker::stalled_partitions::MAX_STALLS;
 use crate::client_usage::failing::Failing;
-use crate::client_usage::lookups::{self, Attendance};
 use crate::cluster_health::{
     BrokerState, ClusterState, Controllers, ExpiredRecords, PartitionState, Standing, TopicState,
     replica_counts,
@@ -271,8 +270,6 @@ impl Cluster<'_> {
         obstacles.transactions = spawn::block_on(self.reader.runtime, transactions);
         let wrong = stalled.iter().filter(|it| self.has_wrong_epoch(it));
         obstacles.with_wrong_epochs = wrong.map(|it| it.id.clone()).collect();
-        let consumers = request.stalls.iter().filter_map(|it| it.client_id.clone());
-        obstacles.absent_clients = broker.usage.absent(&Vec::from_iter(consumers));
         let mut failing = broker.usage.lasting(&|name| broker.has_topic(name));
         failing.retain(Failing::is_of_commits);
         obstacles.with_failing_commits = failing.into_iter().map(|it| it.subject).collect();
@@ -282,36 +279,6 @@ impl Cluster<'_> {
             obstacles.transactions.extend(answer.transactions);
         }
         obstacles
-    }
-
-    /// The clients that keep repeating a lookup on this node, without getting through to the brokers.
-    pub(super) fn futile_lookups(&self) -> Vec<Problem> {
-        let broker = self.reader.broker;
-        let repeated = broker.usage.repeated_lookups();
-        if repeated.is_empty() {
-            return Vec::new();
-        }
-        let request = OttlaDiagnosisRequest {
-            expected_clients: repeated
-                .iter()
-                .map(|it| it.client.id.to_string())
-                .distinct(),
-            ..OttlaDiagnosisRequest::default()
-        };
-        let asked = self.ask_others(&request).into_iter().map(|(id, pending)| {
-            let answer = pending.wait().ok().map(|it| Attendance {
-                absent: it.absent_clients,
-                failing: it.failing_clients,
-                known: it.known_clients,
-            });
-            (id, answer)
-        });
-        let own =
-            (broker.usage).attendance(&request.expected_clients, &|name| broker.has_topic(name));
-        lookups::problems(
-            &repeated,
-            &asked.chain([(self.own_id(), Some(own))]).collect(),
-        )
     }
 
     /// Whether a group has committed a leader epoch that its partition has not reached, or that has ended before the offset.

@@ -15,8 +15,6 @@ pub(super) const NOTED_MS: i64 = 30_000;
 pub(super) const BEHIND_MS: i64 = 60_000;
 /// Number of topics or clients that a problem names.
 const NAMED: usize = 3;
-const FREQUENT_COMMITS: &str = "If it commits after each record, it waits for replication each time, or its asynchronous \
-    commits pile up. Let it commit once for each poll, or less often. Otherwise its processing is probably slow.";
 
 /// Whether a lag has grown, and was never lower than at first. `lags` are its samples, the latest last.
 pub(super) fn is_growing(lags: &[f32]) -> bool {
@@ -32,7 +30,7 @@ pub(super) const fn is_behind(group: &GroupStatus) -> bool {
 }
 
 /// The problem of a group whose lag grows. If `group` has its `offsets`, the advice says how the lag is spread.
-pub(super) fn problem(group: &GroupStatus, commits_often: bool) -> Option<Problem> {
+pub(super) fn problem(group: &GroupStatus) -> Option<Problem> {
     let (state, severity) = if is_behind(group) {
         ("does not catch up", Severity::Warning)
     } else if group.behind_ms >= NOTED_MS {
@@ -94,10 +92,6 @@ pub(super) fn problem(group: &GroupStatus, commits_often: bool) -> Option<Proble
         problem.evidence.extend(
             (!clients.is_empty()).then(|| format!("the partitions with lag are read by {clients}")),
         );
-        if commits_often {
-            (problem.evidence).push("a member sends more than 20 commits a second".to_owned());
-            FREQUENT_COMMITS.clone_into(&mut problem.advice);
-        }
     }
     Some(problem)
 }
@@ -191,27 +185,13 @@ mod tests {
                 offsets: offsets.to_vec(),
                 ..GroupStatus::default()
             };
-            problem(&group, false).unwrap().evidence.concat()
+            problem(&group).unwrap().evidence.concat()
         };
         assert!(evidence("Stable").starts_with("95 of these are in partitions of old that"));
         assert_eq!(
             evidence("PreparingRebalance"),
             "the partitions with lag are read by worker"
         );
-    }
-
-    #[test]
-    fn frequent_commits_are_mentioned_only_for_a_group_that_is_behind() {
-        let advice = |behind_ms, commits_often| {
-            let group = GroupStatus {
-                behind_ms,
-                ..GroupStatus::default()
-            };
-            problem(&group, commits_often).map(|it| it.advice == FREQUENT_COMMITS)
-        };
-        assert_eq!(advice(NOTED_MS, true), Some(true));
-        assert_eq!(advice(NOTED_MS, false), Some(false));
-        assert_eq!(advice(0, true), None);
     }
 
     #[test]
@@ -270,7 +250,7 @@ mod tests {
                 offsets: offsets.collect(),
                 ..GroupStatus::default()
             };
-            problem(&group, false).map(|it| (it.severity, it.evidence.concat()))
+            problem(&group).map(|it| (it.severity, it.evidence.concat()))
         };
         let named = "90 of these are in t-1, which is assigned to client worker".to_owned();
         assert_eq!(with([10, 90], 30_000), Some((Severity::Note, named)));

@@ -135,8 +135,7 @@ pub(super) fn find(
         } else {
             let detailed = growing.iter().find(|it| it.id == group.id);
             let behind = detailed.or(falling_behind::is_behind(group).then_some(group));
-            let commits_often = obstacles.with_frequent_commits.contains(&group.id);
-            let problem = behind.and_then(|it| falling_behind::problem(it, commits_often));
+            let problem = behind.and_then(falling_behind::problem);
             let problem = problem.map(|it| with_slow_rebalances(it, events, found.now.0));
             found.extend(problem.map(with_change));
         }
@@ -351,7 +350,7 @@ fn trouble(
             Some(found.with_advice(AFTER_EVICTION))
         })
         .or_else(|| {
-            let state = "has a consumer that keeps leaving and rejoining on purpose";
+            let state = "has a consumer that keeps leaving and rejoining";
             let found = repeated(
                 Action::ConsumerRejoined,
                 REJOINS,

@@ -13,14 +13,11 @@ use super::falling_behind::NOTED_MS;
 use super::group_troubles;
 use super::peers::Pending;
 use super::stuck_group::Obstacles;
-use super::usage::Usage;
 use super::{
-    Pages, REST, deleted_internal_topic, flapping, missing_ends, recreated_topics,
-    removed_listeners, repeated_changes, stalls, uncommitted_partitions, unread,
+    Pages, REST, deleted_internal_topic, flapping, missing_ends, removed_listeners, stalls,
 };
 use crate::broker::Broker;
 use crate::broker::recent_changes::RecentChanges;
-use crate::broker::recent_connections::ANY_CONNECTION;
 use crate::cluster_health::{Controllers, assess};
 use crate::computation::spawn;
 use crate::config::sasl::external_logins::GROUPS_CLAIM;
@@ -31,7 +28,7 @@ use crate::metadata::image::acls::DENY;
 use crate::metadata::{internal_topic, topic_validation};
 use crate::security::authorizer::AclParts;
 use crate::telemetry::events::EventLog;
-use crate::telemetry::events::words::{first_of, shortened};
+use crate::telemetry::events::words::first_of;
 use crate::telemetry::problem::{Kind, Problem, Problems, Purpose, Severity, Subject, named};
 use crate::telemetry::{Collect, Page};
 
@@ -75,7 +72,6 @@ impl Collect for Pages {
             Purpose::OlderReader => {}
             Purpose::Report => {
                 of_groups(&cluster, found);
-                found.extend(cluster.futile_lookups());
                 spawn::block_on(cluster.reader.runtime, broker.find_old_transactions(found));
                 for passed_on in self.exchange.problems_of_controllers(&cluster.image) {
                     found.add_diagnosed(passed_on);
@@ -97,15 +93,12 @@ fn of_events(events: &EventLog, image: &MetadataImage, found: &mut Problems) {
         flapping::is_evidence(it)
             || deleted_internal_topic::is_evidence(it, now_ms)
             || removed_listeners::is_evidence(it, now_ms)
-            || (is_report && repeated_changes::is_evidence(it))
     });
     found.extend(flapping::problems(&events, now_ms));
     let mut deletions =
         (events.iter()).filter(|it| deleted_internal_topic::is_evidence(it, now_ms));
     found.extend(deletions.next().and_then(deleted_internal_topic::problem));
     if is_report {
-        found.extend(repeated_changes::problems(&events, now_ms));
-        found.extend(recreated_topics::problems(&events, now_ms));
         found.extend(removed_listeners::problems(&events, now_ms, &|name| {
             let mut listeners = image
                 .cluster
@@ -233,20 +226,6 @@ fn of_groups(cluster: &Cluster<'_>, found: &mut Problems) {
     }
     group_troubles::find(&groups, &growing, &events, &obstacles, found);
     let settled = cluster.reader.settled(&groups);
-    if found.purpose == Purpose::Report {
-        let (uncommitted, committing): (Vec<_>, Vec<_>) =
-            settled.iter().partition(|it| it.lacks_offsets);
-        let mut uncommitted = cluster.reader.with_partitions(uncommitted.into_iter());
-        let idle = of_unread(cluster, &uncommitted);
-        uncommitted.retain(|group| {
-            !idle
-                .iter()
-                .any(|it| it.subject == Subject::Group(group.id.clone()))
-        });
-        found.extend(idle);
-        uncommitted.extend(cluster.reader.with_partitions(committing.into_iter()));
-        found.extend(of_uncommitted_partitions(cluster, &uncommitted));
-    }
     let described = cluster.reader.classic_groups(&settled);
     let described = spawn::block_on(cluster.reader.runtime, described);
     let topics = &cluster.image.topics;
@@ -258,10 +237,6 @@ fn of_groups(cluster: &Cluster<'_>, found: &mut Problems) {
 fn add_committers(broker: &Broker, group: &GroupStatus, now: Duration, obstacles: &mut Obstacles) {
     let parts = broker.parts();
     let id = || group.id.clone();
-    let frequent_commits = parts.frequent_commits.last(ANY_CONNECTION, &group.id);
-    if frequent_commits.is_some_and(|at| now < at + stalls::LIMIT) {
-        obstacles.with_frequent_commits.insert(id());
-    }
     let Some(consumer) = parts.standalone_consumers.of(&group.id) else {
         return;
     };
@@ -277,36 +252,6 @@ fn add_committers(broker: &Broker, group: &GroupStatus, now: Duration, obstacles
             obstacles.with_stopped_standalone_consumers.insert(id());
         }
     }
-}
-
-/// The notes about groups that neither commit nor fetch. The other brokers are asked only if some have never committed.
-fn of_unread(cluster: &Cluster<'_>, groups: &[GroupStatus]) -> Vec<Problem> {
-    if groups.is_empty() {
-        return Vec::new();
-    }
-    let usage = Usage::of(cluster, Usage::ask(cluster, None));
-    unread::problems(groups, usage.complete_rows().unwrap_or_default())
-}
-
-/// The notes about groups that do not commit some of their partitions.
-fn of_uncommitted_partitions(cluster: &Cluster<'_>, groups: &[GroupStatus]) -> Vec<Problem> {
-    let max_ms = uncommitted_partitions::MAX_AGE_MS;
-    let rebalances = cluster.reader.rebalanced_within(max_ms);
-    let stable_ms = |group: &GroupStatus| {
-        let ages = rebalances
-            .get(&*shortened(&group.id))
-            .map_or(&[][..], Vec::as_slice);
-        // A restart gives no more time to a group that has never committed.
-        let age = if group.lacks_offsets {
-            ages.last()
-        } else {
-            ages.first()
-        };
-        age.copied().unwrap_or(max_ms)
-    };
-    uncommitted_partitions::problems(groups, &stable_ms, &|offsets| {
-        missing_ends::add(cluster, offsets, missing_ends::WAIT_OF_REPORT);
-    })
 }
 
 /// Why ACLs for groups do not apply. It is more than a warning if the cluster has any, because clients lose their rights.

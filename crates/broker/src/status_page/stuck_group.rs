@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_protocol::declared::ottla_diagnosis::{
     FETCHES_AGAIN, FETCHES_IN_VAIN, FETCHES_NEVER, FETCHES_NO_MORE, FETCHES_ON, FETCHES_OTHERS,
-    FETCHES_REFUSED, FETCHES_TOO_LITTLE, KEEPS_FAILING, StalledConsumer,
+    FETCHES_REFUSED, FETCHES_TOO_LITTLE, StalledConsumer,
 };
 use ottla_protocol::declared::ottla_problems::{
     NEXT_COMPACTED, NEXT_DELETED, NEXT_NOTHING, NEXT_RECORD, OpenTransaction, StalledPartition,
@@ -35,8 +35,6 @@ pub(super) struct Obstacles {
     pub(super) last_commits: Vec<Failing>,
     /// The recent change of each group or of its topics, in words.
     pub(super) changes: HashMap<String, String>,
-    /// The client ids of those consumers that have sent their coordinator no request lately.
-    pub(super) absent_clients: Vec<String>,
     /// The groups that have no members, and get no commits either.
     pub(super) unattended: HashSet<Arc<str>>,
     /// The groups with lag for which a consumer that assigns its own partitions still commits.
@@ -45,8 +43,6 @@ pub(super) struct Obstacles {
     pub(super) with_stopped_standalone_consumers: HashSet<String>,
     /// The last such consumer of each of these groups, in words.
     pub(super) standalone_clients: HashMap<String, String>,
-    /// The groups with lag that have a member which commits many times a second.
-    pub(super) with_frequent_commits: HashSet<String>,
 }
 
 /// Why a group does not get past an offset.
@@ -100,10 +96,8 @@ impl Obstacles {
 
     /// An error on any broker explains more than what the leader sees.
     fn consumer_of(&self, stall: &OffsetStatus) -> Option<&StalledConsumer> {
-        let of_fetches = self
-            .reports_of(stall)
-            .filter(|it| it.behavior != KEEPS_FAILING);
-        of_fetches.max_by_key(|it| it.behavior == FETCHES_REFUSED)
+        self.reports_of(stall)
+            .max_by_key(|it| it.behavior == FETCHES_REFUSED)
     }
 
     /// Describes the last commit of a group, if its client has given up after that has failed.
@@ -253,11 +247,6 @@ pub(super) fn stalled(
             "The group is rebalancing, and waits for a member to rejoin. One that was killed is removed after its \
              session.timeout.ms, and one that is busy or hangs after its max.poll.interval.ms.",
         ),
-        _ if stall.client_id.as_ref().is_some_and(|id| obstacles.absent_clients.contains(id)) => stuck.with_advice(
-            "That consumer has sent no heartbeats for 30 s, so it has probably stopped or is cut off. It keeps its partitions until its \
-             session.timeout.ms has passed, as a static member does even after a clean shutdown. Start it again, or remove it \
-             from the group with an admin client.",
-        ),
         Obstacle::Compacted => stuck.with_advice(
             "Look at the consumer's log. Compaction has removed records at or next to that offset, and some client libraries \
              cannot get past such a gap. If it fetches without getting any records, upgrade its library.",
@@ -285,7 +274,7 @@ pub(super) fn stalled(
                 argument(&group.id, "GROUP")
             );
             let known = obstacles.consumer_of(stall).and_then(|it| of_consumer(it, stall, &skip));
-            let (mut evidence, mut advice) = known.unwrap_or_else(|| {
+            let (mut evidence, advice) = known.unwrap_or_else(|| {
                 let advice = format!(
                     "No transaction holds it back, and the record is intact. Unless another entry names this client, its \
                      log should say why. {skip}"
@@ -293,12 +282,6 @@ pub(super) fn stalled(
                 (Vec::new(), advice)
             });
             evidence.extend(obstacles.failed_commit(&group.id));
-            if let Some(failing) = obstacles.reports_of(stall).find(|it| it.behavior == KEEPS_FAILING) {
-                evidence.insert(0, format!("a client with its id keeps failing on broker {}", failing.broker));
-                advice = "Another entry says why that client fails. Correct that first, because a consumer that keeps \
-                    retrying may get no further. Its log shows whether it is the same client."
-                    .to_owned();
-            }
             Problem {
                 evidence,
                 ..stuck.with_advice(advice)

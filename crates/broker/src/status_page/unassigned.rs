@@ -118,17 +118,6 @@ fn of_group(group: &DescribedGroup, partitions: &dyn Fn(&str) -> usize) -> Optio
         }
         subscribed.extend(topics.into_iter().map(|topic| (topic, member)));
     }
-    if subscribed.is_empty() {
-        let client = named(&group.members.first()?.client_id);
-        let advice = "Its pattern matches no topic for which it has the Describe permission. That is fine if the topics come \
-            later. Otherwise check the pattern and the ACLs.";
-        return Some(
-            problem("subscribes to no topic")
-                .with_detail(format!("its members include client {client}"))
-                .with_advice(advice)
-                .with_severity(Severity::Note),
-        );
-    }
     subscribed.iter().find_map(|(topic, member)| {
         let owned = assigned.get(topic);
         let all = (0..).take(partitions(topic));
@@ -206,10 +195,6 @@ mod tests {
         assert!(mixed.ends_with("which does not subscribe to it"), "{mixed}");
         let twice = at(437, group("range", OF_T, &[&[0, 1, 1], &[2, 3, 0]]));
         assert!(twice.contains("partition 0 of topic t to both"), "{twice}");
-        for seconds in [440, 1000] {
-            let idle = group("range", OF_NOTHING, &[&[]]);
-            assert_eq!(at(seconds, idle), "note: group g subscribes to no topic");
-        }
     }
 
     #[test]

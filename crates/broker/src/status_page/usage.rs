@@ -49,8 +49,6 @@ pub(super) struct Usage {
     rows: Vec<UsageRow>,
     /// Those of their topics that do not exist, sorted.
     missing_topics: Vec<String>,
-    /// All brokers have answered, and have dropped no rows.
-    is_complete: bool,
     /// What the rows lack.
     notes: Vec<String>,
     /// The reader of a topic may not see who else uses it.
@@ -74,11 +72,6 @@ impl Usage {
             others: others.collect(),
             topic,
         }
-    }
-
-    /// The rows, unless some may be missing.
-    pub(super) fn complete_rows(&self) -> Option<&[UsageRow]> {
-        self.is_complete.then_some(&self.rows)
     }
 
     /// Blocks.
@@ -110,7 +103,6 @@ impl Usage {
                 ));
             }
         }
-        let is_complete = notes.is_empty();
         let rows = usage_rows::merge(all, cluster.may_see_records);
         if !cluster.may_see_records && !rows.is_empty() {
             notes.push(
@@ -125,7 +117,6 @@ impl Usage {
         Self {
             rows,
             missing_topics,
-            is_complete,
             notes,
             is_hidden: !cluster.oversees(),
             rates,

@@ -1,5 +1,7 @@
 //! Versions 1 and 2 of OttlaHealth. Version 1 is that of [`ottla_problems`](super::ottla_problems), byte by byte.
 //! Version 2 adds the facts that the reader needs to find a common cause, which version 1 has only in the problems' texts.
+//!
+//! Nodes of 0.4.0 use tag 0 of the request and tags 3, 7 and 8 of the response, so these must not get another meaning.
 
 use super::ottla_problems::{
     AbsentBroker, ListedProblem, NodeRelease, OpenTransaction, StalledPartition,
@@ -14,8 +16,6 @@ messages! {
         lists_problems: bool [1+],
         /// What it knows that may keep consumers at these committed offsets.
         stalls: Vec<OffsetStatus> [1+],
-        /// Which of these client ids have not reached it lately.
-        expected_clients: Vec<String> [2+] tag 0,
     }
 
     /// The report of a node.
@@ -40,18 +40,12 @@ messages! {
         controller_releases: Vec<NodeRelease> [1+] tag 1,
         /// Whether it is a single node, whose controller has no listener.
         is_single_node: bool [2+] tag 2,
-        /// Those of `expected_clients` that have not.
-        absent_clients: Vec<String> [2+] tag 3,
         /// What the consumers of `stalls` do in those partitions, as far as it can tell.
         consumers: Vec<StalledConsumer> [2+] tag 4,
         /// The id of its cluster. It is sent with `problems`.
         cluster_id: String [2+] tag 5,
         /// The brokers that are registered in its metadata. They are sent with `problems`.
         registered_brokers: Vec<i32> [2+] tag 6,
-        /// Those of `expected_clients` that keep failing on it.
-        failing_clients: Vec<String> [2+] tag 7,
-        /// Those of `expected_clients` that have reached it in the last minutes.
-        known_clients: Vec<String> [2+] tag 8,
     }
 
     /// How a consumer fetches a partition in which its group is stalled.
@@ -109,9 +103,6 @@ pub const FETCHES_REFUSED: i8 = 6;
 /// It has stopped fetching this partition, but still fetches another one of the topic from the same leader.
 #[doc(hidden)]
 pub const FETCHES_OTHERS: i8 = 7;
-/// Its client id has some lasting failure on this broker. This entry comes in addition to one about its fetches.
-#[doc(hidden)]
-pub const KEEPS_FAILING: i8 = 8;
 /// It keeps asking, but its limit for the partition is below the size of the next batch.
 #[doc(hidden)]
 pub const FETCHES_TOO_LITTLE: i8 = 9;

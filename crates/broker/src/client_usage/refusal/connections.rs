@@ -1,9 +1,6 @@
-//! The connections that the broker closes, or that their clients abandon. No I/O.
+//! The connections that the broker closes. No I/O.
 
-use std::time::Duration;
-
-use super::{Cause, Refusal, span_of};
-use crate::telemetry::problem::streak::Pattern;
+use super::{Cause, Refusal};
 
 impl Refusal<'_> {
     /// The broker has closed a connection. `label` is the `reason` in `ottla_clients_refused_total`. The `error` of a login
@@ -81,105 +78,6 @@ impl Refusal<'_> {
                  or correct advertised.listeners. If this client verifies no host names, check its truststore.",
             ),
             ..Self::new(Cause::Misconfigured, "", reason)
-        }
-    }
-
-    /// The client is gone, and its response has taken `time` so far.
-    pub(crate) fn of_late_response(api: &'static str, time: Duration) -> Self {
-        let reason = format!(
-            "it disconnects before the response, which takes at least {} s",
-            time.as_secs()
-        );
-        let advice = match api {
-            "Fetch" | "ShareFetch" => {
-                "If its fetch.max.wait.ms is that long, set it below the client's request timeout, or lower fetch.min.bytes. \
-                 Otherwise look at this broker's disks and at its remote tier."
-            }
-            "SyncGroup" => {
-                "These members wait for the one that leads their group, which sends no assignment. \
-                 `ottla cluster events` names it, and its log should say why."
-            }
-            "JoinGroup" => {
-                "`ottla cluster events` says for whom the group waits. If such a wait is normal, raise the client's request \
-                 timeout above its rebalance timeout."
-            }
-            _ => {
-                "Look at the other problems of the cluster, or raise the client's request timeout."
-            }
-        };
-        Self {
-            pattern: Pattern::Fenced,
-            advice: Some(advice),
-            ..Self::new(Cause::Abandoned(api), "", reason)
-        }
-    }
-
-    /// The client is gone, and its Produce request has waited for `time` so far. A producer that is killed does that once.
-    pub(crate) fn of_unacknowledged(time: Duration) -> Self {
-        let reason = format!(
-            "it disconnects {} after sending records, before they are acknowledged",
-            span_of(time)
-        );
-        Self {
-            pattern: Pattern::Occasional,
-            advice: Some(
-                "The records are usually stored nevertheless, so retries without idempotence create duplicates. The client \
-                 may have a request or socket timeout that is shorter than replication takes, be closed without a flush, or \
-                 fail right after sending. Its log should say which.",
-            ),
-            ..Self::new(Cause::Abandoned("Produce"), "", reason)
-        }
-    }
-
-    /// The client has not read a response of `size` bytes to its end. Short programs do that too, but not all the time.
-    pub(crate) fn of_large_response(api: &'static str, size: u64) -> Self {
-        let reason = format!("it disconnects while it receives a response of {size} bytes");
-        Self {
-            pattern: Pattern::Occasional,
-            ..Self::new(Cause::Abandoned(api), "", reason)
-        }
-    }
-
-    /// The client has closed its connection after a part of a request. A client that is killed does that once.
-    pub(crate) fn of_truncated_request(bytes: usize) -> Self {
-        let reason = format!("it disconnects after {bytes} bytes of an incomplete request");
-        Self {
-            pattern: Pattern::Fenced,
-            advice: Some(
-                "The client probably times out while it sends. Check that the network is fast enough for its \
-                 data, and has no packet loss, wrong MTU or proxy with a size limit. A producer without idempotence may \
-                 duplicate records when it retries.",
-            ),
-            ..Self::new(Cause::Connection("slow_request"), "", reason)
-        }
-    }
-
-    /// The client has chosen a SASL mechanism, and has disconnected before the end of its login.
-    pub(crate) fn of_unfinished_login() -> Self {
-        let reason = "it chooses a SASL mechanism, but disconnects before its login is complete";
-        Self {
-            pattern: Pattern::Retried,
-            advice: Some(
-                "The broker has refused nothing, so the client's log has the reason. With Kerberos, check that it can get a \
-                 ticket for this broker's host. With other mechanisms, it may lack a token, time out, or reject the \
-                 broker's reply.",
-            ),
-            ..Self::new(Cause::Connection("authentication"), "", reason.to_owned())
-        }
-    }
-
-    /// The client has disconnected in the middle of a re-authentication. Its next login succeeds, so that ends nothing.
-    pub(crate) fn of_unfinished_renewal() -> Self {
-        let reason =
-            "its first login succeeds, but it disconnects in the middle of its re-authentication";
-        Self {
-            pattern: Pattern::Fenced,
-            advice: Some(
-                "It loses the requests that are in flight. Its library may mix their responses up with those of the login, or \
-                 be unable to get a new token, so look at its log and upgrade it. A longer connections.max.reauth.ms makes \
-                 that rarer.",
-            ),
-            ..Self::new(Cause::Connection("authentication"), "", reason.to_owned())
         }
     }
 }

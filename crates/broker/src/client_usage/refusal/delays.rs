@@ -33,22 +33,6 @@ impl<'a> Refusal<'a> {
         }
     }
 
-    /// A request has waited for `time`, until the fetch before it on its connection was answered.
-    pub(crate) fn of_blocked_request(api: &'static str, time: Duration) -> Self {
-        let reason = format!(
-            "the last one waited {} behind the client's own fetch on the same connection",
-            span_of(time)
-        );
-        Self {
-            pattern: Pattern::Fenced,
-            advice: Some(
-                "A connection handles one request at a time, and a fetch waits for records. Lower fetch.max.wait.ms or \
-                 fetch.min.bytes in the consumer, or send these requests through a separate client.",
-            ),
-            ..Self::new(Cause::Slow(api), "", reason)
-        }
-    }
-
     /// The quota with this key mutes a client for `time`.
     pub(crate) fn of_quota_delay(api: &'static str, key: &str, time: Duration) -> Self {
         let reason = format!(

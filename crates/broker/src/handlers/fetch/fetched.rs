@@ -13,7 +13,6 @@ use super::fetch_context::SessionUpdate;
 use super::read::{AskedTopic, PartitionRead, Read, RequestedPartitions};
 use crate::broker::Broker;
 use crate::client_usage::handles::Direction;
-use crate::client_usage::refetches::Position;
 use crate::handlers::current_leader::CurrentLeaders;
 use crate::partition::delayed_fetch::FetchedRecords;
 use crate::request::RequestContext;
@@ -60,13 +59,6 @@ impl Fetched {
                 let Some(read) = partitions.next() else {
                     break;
                 };
-                if topic.bytes == 0 && read.records.len > 0 {
-                    let wanted = &topic.wanted.partitions[index];
-                    topic.first_served = Some(Position {
-                        partition: wanted.partition,
-                        offset: wanted.fetch_offset,
-                    });
-                }
                 topic.bytes += u64::from(read.records.len);
                 throttled_bytes += match read.is_throttled {
                     true => u64::from(read.records.len),
@@ -158,8 +150,7 @@ impl Fetched {
             if let Ok(found) = &topic.found {
                 found.counters.fetched(topic.bytes, topic.failures);
                 if is_consumer {
-                    let direction = Direction::Out(topic.first_served);
-                    (broker.usage).count(context, found, direction, topic.bytes);
+                    (broker.usage).count(context, found, Direction::Out, topic.bytes);
                 }
             }
         }

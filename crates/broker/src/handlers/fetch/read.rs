@@ -16,7 +16,6 @@ use super::fetcher::Fetcher;
 use super::look_ahead::{LookAhead, Lookup};
 use super::partition_status::PartitionStatus;
 use crate::client_usage::note::Note;
-use crate::client_usage::refetches::Position;
 use crate::client_usage::{advice, handles};
 use crate::computation::relay;
 use crate::error_code;
@@ -46,8 +45,6 @@ pub(super) struct AskedTopic {
     pub(super) found: Result<Arc<Topic>, ResponseError>,
     /// Number of record bytes returned.
     pub(super) bytes: u64,
-    /// Where the first of these begin.
-    pub(super) first_served: Option<Position>,
     /// Number of partitions with an error.
     pub(super) failures: u64,
 }
@@ -247,7 +244,6 @@ impl Fetch<'_> {
             wanted,
             found,
             bytes: 0,
-            first_served: None,
             failures: 0,
         }
     }

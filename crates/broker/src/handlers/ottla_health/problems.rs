@@ -1,6 +1,6 @@
 //! OttlaHealth, from version 1 on: asks for the problems of this broker, which needs Describe or ClusterAction on the cluster.
 //! The problems of groups and clients are, like the events, only for those with ClusterAction or Alter. Asking about
-//! stalled partitions or absent clients needs ClusterAction.
+//! stalled partitions needs ClusterAction.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ impl Handler for OttlaProblems {
             ..OttlaDiagnosisResponse::default()
         };
         let has = |operation| broker.authorize_quietly(context, operation, Resource::Cluster);
-        let is_of_broker = !request.stalls.is_empty() || !request.expected_clients.is_empty();
+        let is_of_broker = !request.stalls.is_empty();
         let needed = if !is_of_broker && !has(Operation::ClusterAction) {
             Operation::Describe
         } else {
@@ -58,13 +58,6 @@ impl Handler for OttlaProblems {
             response.partitions = run_long(|| broker.stalled_partitions(&request.stalls));
             response.consumers = run_long(|| broker.stalled_consumers(&request.stalls));
             response.transactions = broker.open_transactions(&request.stalls).await;
-        }
-        if !request.expected_clients.is_empty() {
-            let attendance = (broker.usage)
-                .attendance(&request.expected_clients, &|name| broker.has_topic(name));
-            response.absent_clients = attendance.absent;
-            response.failing_clients = attendance.failing;
-            response.known_clients = attendance.known;
         }
         if request.lists_problems {
             let telemetry = Arc::clone(broker.telemetry());

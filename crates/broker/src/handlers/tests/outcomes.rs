@@ -14,7 +14,6 @@ use ottla_protocol::kafka_protocol::protocol::Encodable;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 
 use super::*;
-use crate::client_usage::Login;
 use crate::client_usage::handles;
 use crate::client_usage::note::Note;
 use crate::client_usage::refusal::Refusal;
@@ -252,27 +251,6 @@ async fn a_missing_authorizer_is_noted_only_for_a_client_that_needs_certain_acls
 }
 
 #[tokio::test]
-async fn unfinished_logins_are_reported_only_for_a_client_that_completes_none() {
-    let (broker, clock) = broker_with_topic();
-    for port in 0..4 {
-        clock.advance(Duration::from_secs(30));
-        let peer = ([192, 0, 2, 9], port).into();
-        broker
-            .usage
-            .ended_login("no-ticket", peer, Login::Abandoned);
-        broker.usage.ended_login("job", peer, Login::Abandoned);
-        broker
-            .usage
-            .ended_login("job", ([192, 0, 2, 9], 99).into(), Login::Complete);
-    }
-    let line = problems(&broker).concat();
-    assert!(
-        line.contains("logins of client no-ticket keep failing") && !line.contains("job"),
-        "{line}"
-    );
-}
-
-#[tokio::test]
 async fn writes_that_take_many_seconds_are_a_warning_although_they_are_far_apart() {
     let (broker, clock) = broker_with_topic();
     let client = crate::client_usage::Client::new("", "shop", [192, 0, 2, 9].into());
@@ -314,12 +292,9 @@ async fn endless_retries_are_reported_with_their_reason_until_they_succeed() {
     ];
     assert_eq!(problems(&broker), expected);
     fetch(&broker, "ahead", 0, 0).await;
-    expected[1] = "requests_refused: client ahead has lost its position in topic t: its offset 7 was beyond the end of t-0, 0, \
-        and it has continued at 0; last from 192.0.2.9".to_owned();
+    expected.remove(1);
     assert_eq!(problems(&broker), expected);
-    clock.advance(Duration::from_secs(13));
-    assert_eq!(problems(&broker), expected[1..2]);
-    clock.advance(Duration::from_secs(300));
+    clock.advance(Duration::from_secs(313));
     assert_eq!(problems(&broker), [""; 0]);
 }
 
@@ -339,32 +314,6 @@ async fn the_advice_for_a_wrong_position_follows_what_the_client_has_sent() {
         assert_eq!(problem.severity, Severity::Warning);
         assert!(problem.advice.contains(advice), "{problem:?}");
     }
-}
-
-#[tokio::test]
-async fn an_expected_error_is_noted_only_while_a_client_keeps_getting_it() {
-    let (broker, clock) = broker_with_topic();
-    let describe = async |client, topic: &str| {
-        let resource =
-            ottla_protocol::messages::describe_configs_request::DescribeConfigsResource::default()
-                .with_resource_type(2)
-                .with_resource_name(StrBytes::from_string(topic.to_owned()));
-        let request = ottla_protocol::messages::DescribeConfigsRequest::default()
-            .with_resources(vec![resource]);
-        send(&broker, client, 4, &request).await;
-    };
-    for round in 0..6 {
-        assert_eq!(problems(&broker), [""; 0]);
-        clock.advance(Duration::from_secs(4));
-        describe("poller", "gone").await;
-        describe("provisioner", &format!("new-{round}")).await;
-    }
-    let [note] = &report(&broker)[..] else {
-        panic!("{:?}", problems(&broker));
-    };
-    assert!(note.severity == Severity::Note && note.text.contains("poller for topic gone"));
-    clock.advance(Duration::from_secs(13));
-    assert_eq!(problems(&broker), [""; 0]);
 }
 
 #[tokio::test]

@@ -15,7 +15,6 @@ use ottla_protocol::messages::ApiKey;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Closed, Connection};
-use crate::client_usage::{Login, is_of_ottla};
 use crate::config::SaslListener;
 use crate::network::frame_reader::{Frame, FrameError};
 use crate::network::node_link::NodeLink;
@@ -108,7 +107,6 @@ impl Connection {
                 if let Some(link) = self.node_link() {
                     link.succeeded();
                 }
-                self.note_login(Login::Complete);
                 let principal = self
                     .broker
                     .authorizer
@@ -145,14 +143,6 @@ impl Connection {
         }
     }
 
-    /// The client has logged in, or has disconnected in the middle of that. Other nodes report that themselves.
-    fn note_login(&self, login: Login) {
-        if !self.claims_to_be_node.load(Ordering::Relaxed) && !is_of_ottla(&self.context) {
-            let id = self.handle.client().map_or("", |name| &name.id);
-            (self.broker.usage).ended_login(id, self.context.peer_addr, login);
-        }
-    }
-
     /// `None` unless the client has said that it is a node, on a listener that nodes use.
     pub(super) fn node_link(&self) -> Option<NodeLink<'_>> {
         if !self.claims_to_be_node.load(Ordering::Relaxed) {
@@ -182,11 +172,6 @@ impl Connection {
         let keys = keys.cloned();
         let verifiers = self.network.signing_keys.verifiers(&self.context.listener);
         let authorizer = Arc::clone(&self.broker.authorizer);
-        let unfinished = if previous.is_some() {
-            Login::AbandonedRenewal
-        } else {
-            Login::Abandoned
-        };
         let mut authenticator =
             Authenticator::new(listener, keys.as_deref(), previous).with(&verifiers, &authorizer);
         let mut has_chosen_mechanism = false;
@@ -197,12 +182,7 @@ impl Connection {
                     Ok(frame) => frame,
                     Err(closed) => match authenticator.into_refusal() {
                         Some(cause) => return Ok(Err(unanswered(cause))),
-                        None => {
-                            if has_chosen_mechanism && closed.is_by_client() {
-                                self.note_login(unfinished);
-                            }
-                            return Err(closed);
-                        }
+                        None => return Err(closed),
                     },
                 },
             };

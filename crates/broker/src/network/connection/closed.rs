@@ -56,14 +56,6 @@ pub(super) enum Closed {
 }
 
 impl Closed {
-    /// Whether the client or the network has ended the connection.
-    pub(super) const fn is_by_client(&self) -> bool {
-        matches!(
-            self,
-            Self::ByClient | Self::Send(_) | Self::Frame(FrameError::Io(_))
-        )
-    }
-
     /// Why a login has failed, in words that neither name a user nor tell whether one exists.
     fn public_reason_of_login(&self) -> Option<String> {
         use AuthenticationError as E;

@@ -76,10 +76,6 @@ impl Connection {
                 context.thread_time.measure(answer),
             );
             Box::pin(answer).await?.ok_or(Closed::Fault)?
-        } else if self.watches_wait(api.key) {
-            Box::pin(self.watch_wait(api, &context, context.thread_time.measure(answer))).await?
-        } else if self.long_polls.watches(api.key) {
-            Box::pin(self.watch_long_poll(context.thread_time.measure(answer))).await?
         } else if quotas.is_set(QuotaKind::Request) {
             context.thread_time.measure(answer).await?
         } else {

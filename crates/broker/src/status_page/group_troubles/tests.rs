@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_diagnosis::{
-    FETCHES_AGAIN, FETCHES_IN_VAIN, FETCHES_NEVER, FETCHES_OTHERS, KEEPS_FAILING, StalledConsumer,
+    FETCHES_AGAIN, FETCHES_IN_VAIN, FETCHES_NEVER, FETCHES_OTHERS, StalledConsumer,
 };
 use ottla_protocol::declared::ottla_problems::{
     NEXT_COMPACTED, NEXT_NOTHING, NEXT_RECORD, NEXT_UNKNOWN, OpenTransaction, StalledPartition,
@@ -129,7 +129,7 @@ fn a_record_is_to_be_skipped_only_if_its_consumer_has_got_it() {
         said(group, &[], &obstacles, 0).contains("--shift-by")
     };
     assert!(with(FETCHES_AGAIN) && !with(FETCHES_IN_VAIN) && !with(FETCHES_NEVER));
-    assert!(with(FETCHES_OTHERS) && !with(KEEPS_FAILING));
+    assert!(with(FETCHES_OTHERS));
 }
 
 #[test]
@@ -175,20 +175,6 @@ fn a_group_whose_commits_fail_is_not_told_to_skip_a_record() {
         ..Obstacles::default()
     };
     assert!(said(group(&[7]), &[], &obstacles, 0).contains("Its commits keep failing"));
-}
-
-#[test]
-fn a_member_without_heartbeats_explains_its_stall() {
-    let obstacles = Obstacles {
-        absent_clients: vec!["stopped".to_owned()],
-        ..Obstacles::default()
-    };
-    let is_explained = |client: &str| {
-        let mut group = group(&[7]);
-        group.offsets[0].client_id = Some(client.to_owned());
-        said(group, &[], &obstacles, 0).contains("sent no heartbeats")
-    };
-    assert!(is_explained("stopped") && !is_explained("running"));
 }
 
 #[test]
