@@ -239,6 +239,10 @@ tests:
         values: 2000+100x60
       - series: 'kafka_consumergroup_members{job="ottla", instance="a", consumergroup="slow"}'
         values: 1x60
+      - series: 'ottla_problems{job="ottla", instance="a", kind="group_deserted", severity="warning", subject=""}'
+        values: 2x60
+      - series: 'ottla_problems{job="ottla", instance="jobs", kind="group_deserted", severity="note", subject=""}'
+        values: 5x60
     alert_rule_test:
       - eval_time: 60m
         alertname: OttlaConsumerLagGrows
@@ -251,10 +255,10 @@ tests:
       - eval_time: 60m
         alertname: OttlaConsumerGroupEmptyWithLag
         exp_alerts:
-          - exp_labels: {job: ottla, instance: a, consumergroup: empty, severity: warning}
+          - exp_labels: {job: ottla, instance: a, severity: warning}
             exp_annotations:
-              summary: Group empty has a lag of 8k records and no members
-              description: "Its consumers are down, or the group is no longer needed and can be deleted."
+              summary: 2 groups on a have lost their consumers, and have lag
+              description: "`ottla cluster status` names them. Start their consumers, or delete the groups that are no longer needed."
               runbook: docs/troubleshooting.md#a-group-falls-behind
   - name: one broker is behind with its copies, and another has lost its store
     interval: 1m
@@ -317,14 +321,6 @@ tests:
             exp_annotations:
               summary: b does not know the lag of 1 groups
               description: Their partitions have no leader, or it does not answer this broker. The other alerts for lag miss these topics.
-              runbook: docs/troubleshooting.md#a-group-falls-behind
-      - eval_time: 35m
-        alertname: OttlaConsumerGroupEmptyWithLag
-        exp_alerts:
-          - exp_labels: {job: ottla, instance: a, consumergroup: brief, severity: warning}
-            exp_annotations:
-              summary: Group brief has a lag of 7 records and no members
-              description: Its consumers are down, or the group is no longer needed and can be deleted.
               runbook: docs/troubleshooting.md#a-group-falls-behind
   - name: the disk of one broker fills and its threads are busy, and another broker is well
     interval: 1m

@@ -38,6 +38,7 @@ HERE = Path(__file__).resolve().parent
 # The alerts that have only their unit tests, and why.
 NOT_LIVE = {
     "OttlaWorkersSaturated": "needs more load than a client on the same machine can make reliably",
+    "OttlaConsumerGroupEmptyWithLag": "needs consumers that have run for an hour",
 }
 MAX_CONNECTIONS = 200
 TOPIC, BROKER = 2, 4

@@ -212,8 +212,6 @@ def a_node_that_is_down_raises_alerts(context: Context) -> None:
         cluster.fires("OttlaProblem", kind=kind)
     for alert in ("OttlaUnderMinIsr", "OttlaUnderReplicated", "OttlaConsumerLagUnknown"):
         cluster.fires(alert, 1)
-    for behind in cluster.groups:
-        cluster.fires("OttlaConsumerGroupEmptyWithLag", consumergroup=behind)
     cluster.turns("red", "overview: Nodes down", "overview: Problems", "overview: Offline partitions", "overview: Under-replicated",
                   "overview: Under min ISR", "consumer-groups: Unknown lag", "consumer-groups: Lag without members")
     cluster.rises("overview: Partitions that lack replicas A", "overview: Partitions that lack replicas B")

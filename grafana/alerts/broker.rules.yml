@@ -299,13 +299,11 @@ groups:
           description: "Their partitions have no leader, or it does not answer this broker. The other alerts for lag miss these topics."
           runbook: docs/troubleshooting.md#a-group-falls-behind
       - alert: OttlaConsumerGroupEmptyWithLag
-        # The last known lag bridges a change of leaders, which would start the 30 minutes again.
-        expr: |
-          sum by (job, instance, consumergroup) (last_over_time(kafka_consumergroup_lag_sum[5m])) > 0
-          and sum by (job, instance, consumergroup) (kafka_consumergroup_members) == 0
-        for: 30m
+        # The broker tells a service that has lost its consumers from a job that has ended.
+        expr: max without (kind, subject) (ottla_problems{kind="group_deserted", severity="warning"}) > 0
+        for: 25m
         labels: {severity: warning}
         annotations:
-          summary: "Group {{ $labels.consumergroup }} has a lag of {{ $value | humanize }} records and no members"
-          description: "Its consumers are down, or the group is no longer needed and can be deleted."
+          summary: "{{ $value }} groups on {{ $labels.instance }} have lost their consumers, and have lag"
+          description: "`ottla cluster status` names them. Start their consumers, or delete the groups that are no longer needed."
           runbook: docs/troubleshooting.md#a-group-falls-behind

@@ -24,6 +24,18 @@ use ottla_tests::records;
 use ottla_tests::transactions::{TransactionalProducer, Version};
 
 const OTTLA: &str = env!("CARGO_BIN_EXE_ottla-under-test");
+/// Waits until the status has all these words, and returns it. Groups are evaluated only every few seconds.
+fn shows(broker: &Node, words: &[&str]) -> String {
+    eventually(|| {
+        let status = broker.ask("cluster status", "")?;
+        if words.iter().all(|it| status.contains(it)) {
+            Ok(status)
+        } else {
+            Err(status)
+        }
+    })
+}
+
 /// The assignment of partition 0 of topic t.
 const OF_PARTITION_0: &str = "\0\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\0\0\0\0\0";
 
@@ -44,11 +56,12 @@ async fn a_member_that_leaves_is_called_slow_only_if_it_says_so() {
         churn("late", Some("consumer poll timeout has expired.")),
         churn("restless", None)
     );
-    let status = broker.ask("cluster status", "").unwrap();
-    assert!(
-        status.contains("group late has a consumer that seems to poll too slowly")
-            && status.contains("group restless has a consumer that keeps leaving and rejoining"),
-        "{status}"
+    shows(
+        &broker,
+        &[
+            "group late has a consumer that polls too slowly",
+            "group restless has a consumer that keeps leaving and rejoining",
+        ],
     );
 }
 
@@ -82,17 +95,51 @@ async fn a_member_that_keeps_outlasting_its_session_is_named() {
         member.join().await;
         member.sync(&[]).await;
         tokio::time::sleep(Duration::from_secs(3)).await;
-        let status = broker.ask("cluster status", "").unwrap();
+        let status = shows(
+            &broker,
+            if has_returned {
+                &["still running"]
+            } else {
+                &[]
+            },
+        );
         assert_eq!(status.contains("still running"), has_returned, "{status}");
         assert!(!status.contains("keeps removing"), "{status}");
         assert_eq!(member.heartbeat().await, 25);
     }
-    let status = broker.ask("cluster status", "").unwrap();
-    assert!(
-        status.contains("group g keeps removing consumers that are still running"),
-        "{status}"
+    shows(
+        &broker,
+        &[
+            "group g keeps removing consumers that are still running",
+            "slow at 127.0.0.1",
+        ],
     );
-    assert!(status.contains("slow at 127.0.0.1"), "{status}");
+}
+
+#[tokio::test]
+async fn all_stuck_groups_are_counted_although_only_some_are_listed() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Node::on(OTTLA, dir.path())
+        .with(&["group.initial.rebalance.delay.ms=0"])
+        .started();
+    let mut producer = Client::connect(broker.addr()).await;
+    producer.create_topic("t", 1, &[]).await;
+    producer.produce("t", 0, records::batch(&["x", "y"])).await;
+    for number in 10..40 {
+        let client = Client::connect(broker.addr()).await;
+        let mut member = GroupMember::new(client, &format!("g{number}"), 300_000).await;
+        let id = member.join().await.member_id;
+        member.sync(&[(&id, OF_PARTITION_0)]).await;
+        assert_eq!(member.commit(0, 0).await, 0);
+    }
+    tokio::time::sleep(Duration::from_secs(70)).await;
+    shows(
+        &broker,
+        &["do not get past an offset: g10, g11, g12, g13, g14, g15 and 24 more"],
+    );
+    let series = r#"ottla_problems{kind="group_stuck",severity="warning",subject=""} 30"#;
+    assert!(broker.get("/metrics").contains(series));
+    assert!(broker.get("/groups/g39").contains("g39 is stuck"));
 }
 
 #[tokio::test]
@@ -114,11 +161,10 @@ async fn a_stuck_group_is_explained_by_the_fetches_of_its_consumer() {
     let from = |offset| fetch_request("t", &[(0, offset)], 1 << 20);
     members[1].1.call(12, &from(0)).await;
     let expected = [
-        "has not fetched it from its leader",
-        "its last fetch of this partition was",
-        "it keeps getting the same records",
-        "it has fetched up to offset 2",
-        "group ahead has been out of range",
+        "client absent does not fetch it",
+        "client paused does not fetch it",
+        "client looping keeps getting the same records",
+        "group ahead is out of range",
     ];
     let mut status = String::new();
     for round in 0..60 {
@@ -130,6 +176,7 @@ async fn a_stuck_group_is_explained_by_the_fetches_of_its_consumer() {
         members[3].1.call(12, &from(2)).await;
         tokio::time::sleep(Duration::from_secs(2)).await;
         status = broker.ask("cluster status", "").unwrap();
+        assert!(!status.contains("reading"), "{status}");
         if expected.iter().all(|it| status.contains(it)) {
             return;
         }

@@ -11,7 +11,6 @@ use ottla_protocol::ids::Timestamp;
 use self::first_batches::FirstBatches;
 use self::producer_limit::ProducerLimit;
 use self::recent_connections::RecentConnections;
-use self::standalone_consumers::StandaloneConsumers;
 use crate::client_usage::note::Note;
 use crate::client_usage::{ClientUsage, handles};
 use crate::clock::Clock;
@@ -45,9 +44,7 @@ pub(crate) mod producer_limit;
 pub(crate) mod recent_changes;
 pub(crate) mod recent_connections;
 pub(crate) mod reply_handles;
-mod stalled_consumers;
 pub(crate) mod stalled_partitions;
-pub(crate) mod standalone_consumers;
 
 /// The logger of authorization decisions, as in Apache Kafka.
 const AUDIT_LOG: &str = "kafka.authorizer.logger";
@@ -97,8 +94,7 @@ pub(crate) struct BrokerParts {
     pub(crate) left_groups: Box<RecentConnections>,
     /// The connections that have committed offsets without being members.
     pub(crate) committed_from_outside: Box<RecentConnections>,
-    /// The clients of those that do so again and again.
-    pub(crate) standalone_consumers: Box<StandaloneConsumers>,
+    pub(crate) intact_offsets: Box<stalled_partitions::IntactOffsets>,
     pub(crate) controlled_shutdown: controlled_shutdown::ControlledShutdown,
 }
 

@@ -270,11 +270,6 @@ impl ClientUsage {
     pub(crate) fn isolated(&self) -> Vec<Failing> {
         lock(&self.streaks).isolated(self.clock.monotonic())
     }
-
-    /// The failed commits after which a client has given up, the latest first.
-    pub(crate) fn last_commits(&self) -> Vec<Failing> {
-        lock(&self.streaks).last_commits(self.clock.monotonic())
-    }
 }
 
 #[cfg(test)]

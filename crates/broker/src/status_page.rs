@@ -13,7 +13,8 @@
 //!
 //! Every node shows the whole cluster. `reader` makes the report of one broker, `cluster` gets those of all through `peers`,
 //! `reports` merges them, `verdict` decides what is wrong, `routes` puts a page together, and the other modules turn data
-//! into HTML. The pages need no JavaScript; with it, `telemetry/http/status.js` updates them.
+//! into HTML. The pages need no JavaScript; with it, `telemetry/http/status.js` updates them. `diagnosis` evaluates
+//! the groups in the background.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -34,6 +35,7 @@ use crate::telemetry::http::html::under;
 use crate::telemetry::http::{StatusPage, StatusPages};
 use cluster::Cluster;
 use console::Console;
+use diagnosis::Diagnosis;
 use event_exchange::EventExchange;
 use history::History;
 use peers::Peers;
@@ -48,12 +50,13 @@ mod comparisons;
 pub(crate) mod console;
 mod curve;
 mod deleted_internal_topic;
+mod diagnosis;
 mod event_exchange;
 mod events;
-mod falling_behind;
 mod figure;
 mod flapping;
 mod group;
+mod group_progress;
 mod group_troubles;
 mod groups;
 mod held_offsets;
@@ -74,7 +77,6 @@ mod removed_listeners;
 mod reports;
 mod routes;
 mod schema;
-mod stalls;
 mod stuck_group;
 mod table;
 mod topic;
@@ -86,10 +88,10 @@ mod usage;
 mod verdict;
 mod visitor;
 
-/// Lags are sampled at most for one part in this many of the time, so that many groups do not keep the broker busy.
-const REST: u32 = 100;
-/// Lags are sampled at least this often even if nothing is appended, because retention also changes them.
-const MAX_LAG_AGE: Duration = Duration::from_secs(60);
+/// Groups are evaluated at most for one part in this many of the time, so that many groups do not keep the broker busy.
+const REST: u32 = 20;
+/// They are evaluated at least this often.
+const MAX_REST: Duration = Duration::from_secs(30);
 
 /// The pages of a broker, and the history that they show.
 pub(crate) struct Pages {
@@ -103,20 +105,13 @@ pub(crate) struct Pages {
     peers: Peers,
     exchange: EventExchange,
     history: History,
-    lags: Mutex<LastLags>,
+    /// With the time before which it does not run again.
+    diagnosis: Mutex<(Diagnosis, Duration)>,
+    /// Not those of the pages, so that a late answer here does not make a node count as silent there.
+    peers_of_diagnosis: Peers,
     /// Number of records in all topics at the last sample.
     records: AtomicU64,
     last_scrape: LastScrape,
-}
-
-/// When lags were sampled last.
-#[derive(Debug, Default)]
-struct LastLags {
-    at: Duration,
-    /// Not to be sampled again before this time.
-    rest_until: Duration,
-    /// Number of records in all topics at that time.
-    records: u64,
 }
 
 impl Pages {
@@ -137,10 +132,11 @@ impl Pages {
             connections: Arc::clone(&network.slots),
             address,
             schemas: records::other_registry(broker.config()).or(own_schemas),
+            peers_of_diagnosis: peers.sibling(),
             exchange: EventExchange::new(&peers, to_controllers),
             peers,
             history: History::new(broker.clock().monotonic()),
-            lags: Mutex::default(),
+            diagnosis: Mutex::default(),
             records: AtomicU64::new(0),
             last_scrape: LastScrape::default(),
         });
@@ -220,23 +216,19 @@ impl Pages {
             let offsets = self.reader(&broker).held_offsets();
             self.history.lock().held.sample(now, offsets);
         }
-        let mut last = lock(&self.lags);
-        // In a cluster, lags also grow by what other brokers append.
-        let is_unchanged = broker.config().is_single_node()
-            && last.records == records
-            && now < last.at + MAX_LAG_AGE;
-        if is_unchanged || now < last.rest_until {
+        let (diagnosis, rest_until) = &mut *lock(&self.diagnosis);
+        if now < *rest_until {
             self.history.lock().repeat_lags();
             return;
         }
-        let (lags, is_complete) = self.reader(&broker).lags();
-        self.history.lock().add_lags(&lags, is_complete);
-        let took = broker.clock().monotonic().saturating_sub(now);
-        *last = LastLags {
-            at: now,
-            rest_until: now + took * REST,
-            records,
-        };
+        let evaluation = diagnosis.evaluate(&Cluster {
+            peers: &self.peers_of_diagnosis,
+            ..self.cluster(&broker, false)
+        });
+        *rest_until = now + MAX_REST.min(telemetry.elapsed(now) * REST);
+        let mut samples = self.history.lock();
+        samples.add_lags(&evaluation.lags, evaluation.has_all_lags);
+        samples.snapshot = evaluation.snapshot;
     }
 }
 

@@ -33,7 +33,6 @@ mod deletion_settings;
 mod expired_records;
 mod impact;
 mod listeners;
-pub mod older_nodes;
 mod racks;
 mod refusals;
 mod replication;
@@ -313,6 +312,7 @@ fn reported(brokers: &[BrokerState], is_wanted: impl Fn(&Problem) -> bool) -> Ve
                 &problem.subject,
                 &problem.text,
                 &problem.principal,
+                (problem.unlisted > 0).then_some(problem.severity),
             );
             let (all, fact) = equal.entry(key).or_default();
             all.push((broker.id, problem));
@@ -336,6 +336,7 @@ fn merged(all: &[(i32, &Problem)], fact: Option<&Fact>) -> Finding {
     for (_, other) in &all[1..] {
         problem.severity = problem.severity.min(other.severity);
         problem.is_urgent |= other.is_urgent;
+        problem.unlisted = problem.unlisted.saturating_add(other.unlisted);
     }
     if all.iter().any(|(_, other)| other.detail != problem.detail) {
         problem.detail.clear();

@@ -252,7 +252,8 @@ impl Telemetry {
     fn find_problems(&self, purpose: Purpose) -> Problems {
         let mut found = Problems::new(purpose, self.clock.now(), self.clock.monotonic());
         self.health.find_problems(&mut found);
-        found.extend(self.recent_problems.at(SystemClock.monotonic()));
+        self.recent_problems
+            .find(SystemClock.monotonic(), &mut found);
         for refusal in self.node_refusals.diagnosed_at(found.monotonic) {
             found.add_diagnosed(refusal);
         }

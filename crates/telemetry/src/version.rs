@@ -7,9 +7,6 @@ use serde_json::json;
 /// The version of Ottla.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The version of all releases of Ottla that do not tell theirs to other nodes.
-pub const OLDER: &str = "0.1.0";
-
 /// The newest Apache Kafka version whose protocol the message codec supports.
 pub const PROTOCOL: &str = "4.3";
 

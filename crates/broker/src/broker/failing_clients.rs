@@ -57,38 +57,24 @@ fn shard_of(id: &str, topic: &TopicImage) -> i32 {
 impl Broker {
     /// Add the clients that keep failing on this node.
     pub(crate) fn find_failing_clients(&self, image: &MetadataImage, found: &mut Problems) {
-        // An older page would show the principal to everybody.
-        let names_principal = found.purpose != Purpose::OlderReader;
         let mut all = self.usage.lasting(&|name| self.has_topic(name));
-        let changes = RecentChanges::of(&self.telemetry().events, found);
-        let is_report = found.purpose == Purpose::Report;
-        let with_evidence = |mut problem: Problem, failing: &Failing| {
-            if is_report {
+        let mut isolated = self.usage.isolated();
+        for failing in all.iter_mut().chain(&mut isolated) {
+            self.diagnose(image, failing);
+        }
+        isolated.retain(|it| !it.cause.is_of_cluster());
+        let changes = RecentChanges::of(&self.telemetry().events, found.now);
+        let warnings = all.iter().map(|it| (it, it.problem()));
+        for (failing, problem) in warnings.chain(isolated.iter().map(|it| (it, it.note()))) {
+            found.add_with(&problem, |problem| {
+                failing.suggest_topic(image, problem);
                 problem
                     .evidence
                     .extend(near_acls::evidence(failing, image.acls.iter()));
-            }
-            problem.principal.take_if(|_| !names_principal);
-            with_change(problem, failing, &changes)
-        };
-        for failing in &mut all {
-            self.diagnose(image, failing);
-            found.add_with(failing.kind(), || {
-                with_evidence(failing.problem(image), failing)
+                add_change(problem, failing, &changes);
             });
         }
-        for mut problem in self.usage.notices(image) {
-            problem.principal.take_if(|_| !names_principal);
-            found.add(problem);
-        }
-        if is_report {
-            for mut failing in self.usage.isolated() {
-                self.diagnose(image, &mut failing);
-                if !failing.cause.is_of_cluster() {
-                    found.add(with_evidence(failing.note(image), &failing));
-                }
-            }
-        }
+        found.extend(self.usage.notices(image));
         self.find_timed_out_transactions(&all, found);
     }
 
@@ -328,7 +314,7 @@ impl Broker {
 
 /// Add the last change of the topic or the group for which a client fails. A change names its client, so only a problem that
 /// is private gets one.
-fn with_change(mut problem: Problem, failing: &Failing, changes: &RecentChanges) -> Problem {
+fn add_change(problem: &mut Problem, failing: &Failing, changes: &RecentChanges) {
     let subject = |of_type| (failing.resource_type == of_type).then_some(&*failing.subject);
     let is_used = |topic: &str| subject(ResourceType::Topic) == Some(topic);
     if problem.subject.is_private() {
@@ -340,7 +326,6 @@ fn with_change(mut problem: Problem, failing: &Failing, changes: &RecentChanges)
         };
         (problem.evidence).extend(changes.of_access(problem.kind).or_else(of_resource));
     }
-    problem
 }
 
 /// The topic whose replication a response of `api` waits for. `subject` is the topic of a Produce request.

@@ -35,9 +35,6 @@ impl Broker {
                 );
             }
         }
-        if found.purpose != Purpose::Report {
-            return;
-        }
         let mut isolated = timeouts.isolated(found.monotonic);
         isolated.retain(|(id, _)| !is_listed(id));
         if let [(id, timeout_ms), earlier @ ..] = &isolated[..] {

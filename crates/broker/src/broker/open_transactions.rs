@@ -17,7 +17,7 @@ use crate::coordinator::transaction::state::TransactionState;
 use crate::lock::lock;
 use crate::request::RequestContext;
 use crate::telemetry::events::words::{first_of, rough_span};
-use crate::telemetry::problem::{Kind, Problem, Problems, Subject, named};
+use crate::telemetry::problem::{Kind, Problem, Subject, named};
 
 /// Maximum number of transactions in an answer. The oldest are kept.
 const MAX_TRANSACTIONS: usize = 1000;
@@ -26,7 +26,7 @@ const MAX_CLIENTS: usize = 10_000;
 
 /// A transaction is old after this time, ms. It is the default of `transaction.timeout.ms`.
 const OLD_MS: i64 = 60_000;
-/// How long a report waits for the transaction coordinator.
+/// How long an evaluation waits for the transaction coordinator.
 const LIST_LIMIT: Duration = Duration::from_millis(500);
 /// Number of topics that a note names.
 const NAMED_TOPICS: usize = 3;
@@ -82,24 +82,19 @@ impl TransactionalClients {
 }
 
 impl Broker {
-    /// Add a note for each old transaction that this broker coordinates. Consumers that wait for it get no error, and
+    /// A note for each old transaction that this broker coordinates. Consumers that wait for it get no error, and
     /// those without committed offsets have no lag either.
-    pub(crate) async fn find_old_transactions(&self, found: &mut Problems) {
+    pub(crate) async fn old_transactions(&self) -> Vec<Problem> {
         let listed = timeout(LIST_LIMIT, self.transactions().list()).await;
         let mut listed = listed.ok().and_then(Result::ok).unwrap_or_default();
-        let now = found.now;
+        let now = self.now();
         listed.retain(|(_, it)| is_old(it, now));
         listed.sort_by_key(|(_, it)| it.started_at);
-        for (id, transaction) in &listed {
-            found.add_with(Kind::TransactionOpen, || {
-                note_of_old(
-                    id,
-                    &self.transactional_clients.in_brackets(id),
-                    transaction,
-                    now,
-                )
-            });
-        }
+        let clients = &self.transactional_clients;
+        let notes = listed
+            .iter()
+            .map(|(id, it)| note_of_old(id, &clients.in_brackets(id), it, now));
+        notes.collect()
     }
 
     /// The open transactions that this broker coordinates and that include a partition of `stalls`.

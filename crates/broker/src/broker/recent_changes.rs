@@ -1,6 +1,8 @@
 //! The latest admin changes. Many incidents begin with one, so the problem of a client or a group quotes the last change of
 //! what it uses. No I/O.
 
+use ottla_protocol::ids::Timestamp;
+
 use crate::telemetry::events::words::rough_span;
 use crate::telemetry::events::{Action, Event, EventLog};
 use crate::telemetry::problem::{Kind, Problems, Purpose, named};
@@ -31,12 +33,8 @@ pub(crate) struct RecentChanges {
 }
 
 impl RecentChanges {
-    /// There are none unless somebody reads the evidence of the problems in `found`.
-    pub(crate) fn of(log: &EventLog, found: &Problems) -> Self {
-        if found.purpose != Purpose::Report {
-            return Self::default();
-        }
-        let now_ms = found.now.0;
+    pub(crate) fn of(log: &EventLog, now: Timestamp) -> Self {
+        let now_ms = now.0;
         let is_of_user = |it: &Event| it.action == Action::UserChanged.name();
         let is_quoted = |it: &Event| ACTIONS.iter().any(|action| action.name() == it.action);
         let recent = log.list(&|it| {

@@ -96,26 +96,6 @@ impl Failing {
         (self.resource_type == ResourceType::Group).then_some((&self.subject, api, error.code()))
     }
 
-    /// Whether the subject is a group whose offsets are not committed.
-    pub(crate) fn is_of_commits(&self) -> bool {
-        self.resource_type == ResourceType::Group
-            && matches!(self.answer, Some(("OffsetCommit" | "TxnOffsetCommit", _)))
-    }
-
-    /// Whether it keeps the client with this id from reading `topic`.
-    pub(crate) fn is_of_reads(&self, topic: &str, client_id: &str) -> bool {
-        self.resource_type == ResourceType::Topic
-            && self.subject == topic
-            && self
-                .answer
-                .is_some_and(|(api, _)| Work::of(api) == Work::Read)
-            && self.names(client_id)
-    }
-
-    fn names(&self, client_id: &str) -> bool {
-        self.clients.iter().any(|(id, _)| **id == *client_id)
-    }
-
     /// Whether it is the fault of a client with an id. Those who use our commands see their errors themselves.
     pub(super) fn is_of_application(&self) -> bool {
         let mut ids = self.clients.iter().map(|(id, _)| &**id);

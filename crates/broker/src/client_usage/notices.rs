@@ -10,7 +10,7 @@ use crate::telemetry::problem::streak::ISOLATED_FOR;
 use crate::telemetry::problem::{Kind, Problem, Severity};
 
 /// Number of notices of each kind that are kept.
-const MAX_OF_KIND: usize = 10;
+const MAX_OF_KIND: usize = 1000;
 /// How long a warning is reported.
 const WARNED_FOR: Duration = Duration::from_secs(1800);
 

@@ -23,8 +23,6 @@ use crate::telemetry::problem::streak::{Pattern, RETRIED_FOR, Streak};
 
 /// Maximum number of streaks of refusals, and of retries.
 const MAX_STREAKS: usize = 1000;
-/// Number of isolated refusals that are listed.
-const MAX_ISOLATED: usize = 5;
 /// A client that fails this often for each success does not just retry with a backoff, so a success does not end its streak.
 const FAILURES_PER_SUCCESS: u32 = 100;
 
@@ -199,16 +197,6 @@ impl Streaks {
         });
         let all = all.chain(given_up);
         let mut entries = Vec::from_iter(all.filter(|it| it.last.is_of_application()));
-        entries.sort_by_key(|it| Reverse(it.streak.last()));
-        let latest = entries.into_iter().take(MAX_ISOLATED);
-        latest.map(|it| it.last.clone()).collect()
-    }
-
-    /// The failed commits after which a client has given up. One is normal in a rebalance, so it is no entry by itself.
-    pub(super) fn last_commits(&self, now: Duration) -> Vec<Failing> {
-        let all = self.retries.values().filter(|it| it.last.is_of_commits());
-        let mut entries =
-            Vec::from_iter(all.filter(|it| it.last_error_before_giving_up(now).is_some()));
         entries.sort_by_key(|it| Reverse(it.streak.last()));
         entries.into_iter().map(|it| it.last.clone()).collect()
     }

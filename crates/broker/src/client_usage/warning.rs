@@ -42,36 +42,38 @@ impl Failing {
         self.resource_type == ResourceType::Topic && !self.subject.is_empty()
     }
 
-    /// The problem. Its text is the same on all nodes that refuse the client, so that it becomes one line.
-    pub(crate) fn problem(&self, image: &MetadataImage) -> Problem {
+    /// Tell a client whose topic does not exist which one it may mean.
+    pub(crate) fn suggest_topic(&self, image: &MetadataImage, problem: &mut Problem) {
+        let is_missing = self.is_of_topic() && image.topics.by_name(&self.subject).is_none();
+        if !is_missing
+            || self.cause.is_general()
+            || is_of_streams(&self.subject)
+            || self.advice.is_some()
+        {
+            return;
+        }
         let topics = image.topics.iter().map(|topic| &**topic.name());
-        let is_missing = self.is_of_topic()
-            && image.topics.by_name(&self.subject).is_none()
-            && !self.cause.is_general()
-            && !is_of_streams(&self.subject)
-            && self.advice.is_none();
-        let similar = is_missing.then(|| similar(&self.subject, topics));
-        self.describe(is_missing, similar.flatten())
+        if let Some(similar) = similar(&self.subject, topics) {
+            problem.advice = format!(
+                "Did the client mean the topic {similar}? {}",
+                problem.advice
+            );
+        } else if self.cause != Cause::MissingTopic {
+            problem
+                .advice
+                .insert_str(0, "There is no such topic, so check its name. ");
+        }
     }
 
     /// The note for a refusal that is not lasting.
-    pub(crate) fn note(&self, image: &MetadataImage) -> Problem {
+    pub(crate) fn note(&self) -> Problem {
         let clients = self.who().1;
         let text = format!("{} have failed recently", self.requests(&clients));
         Problem {
             text,
             severity: Severity::Note,
-            ..self.problem(image)
+            ..self.problem()
         }
-    }
-
-    /// The failure as evidence for another problem.
-    pub(crate) fn as_last_commit(&self) -> String {
-        format!(
-            "the last commit of {} has failed: {}",
-            self.who().1,
-            self.safe_reason()
-        )
     }
 
     /// The reason may quote the client, which must not pass for a command or for another line.
@@ -80,8 +82,8 @@ impl Failing {
         reason.replace(char::is_control, " ")
     }
 
-    /// `similar` is an existing topic that the client may mean, if its own `is_missing`.
-    fn describe(&self, is_missing: bool, similar: Option<&str>) -> Problem {
+    /// The problem. Its text is the same on all nodes that refuse the client, so that it becomes one line.
+    pub(crate) fn problem(&self) -> Problem {
         let (first_client, clients) = self.who();
         let mut addresses = Vec::from_iter(self.clients.iter().map(|(_, it)| it.to_string()));
         addresses.sort();
@@ -94,14 +96,9 @@ impl Failing {
                 counted(self.more_topics, "other topic")
             );
         }
-        let mut advice = self
+        let advice = self
             .advice
             .map_or_else(|| self.usual_advice(), str::to_owned);
-        if let Some(similar) = similar {
-            advice = format!("Did the client mean the topic {similar}? {advice}");
-        } else if is_missing && self.cause != Cause::MissingTopic {
-            advice = format!("There is no such topic, so check its name. {advice}");
-        }
         let kind = self.kind();
         let text = self.text(&clients);
         if matches!(kind, Kind::WritesFailing | Kind::ReadsFailing) {
@@ -500,7 +497,7 @@ mod tests {
                 reason: "`why`\n".to_owned(),
                 ..Failing::in_topic(cause, "a; `reboot`")
             };
-            let problem = lasting.describe(true, None);
+            let problem = lasting.problem();
             assert!(problem.advice.contains(" TOPIC") && !problem.advice.contains("reboot"));
             assert!(!problem.line().contains(['`', '\n']), "{problem:?}");
             assert_eq!(problem.principal.as_deref(), Some("User:alice"));

@@ -241,7 +241,6 @@ impl<'a> Fetch<'a> {
                         client,
                         port: connection.peer_addr.port(),
                         offset: wanted.fetch_offset,
-                        max_bytes: wanted.partition_max_bytes,
                         outcome: match self.rack {
                             Some(_) => FetchOutcome::Unknown,
                             None => read.outcome(wanted),

@@ -6,7 +6,6 @@ use ottla_protocol::messages::offset_fetch_request::{
 };
 
 use crate::broker::Broker;
-use crate::client_usage::Client;
 use crate::request::RequestContext;
 use crate::telemetry::events::words::{listed, quoted};
 use crate::telemetry::events::{Action, NewEvent};
@@ -35,12 +34,8 @@ pub(super) async fn reset_by(
     }
     let (group, now) = (&request.group_id, broker.clock().monotonic());
     let commits = &broker.parts().committed_from_outside;
-    let previous = commits.last(context.connection.peer_addr, group);
     let is_repeated = commits.insert(context.connection.peer_addr, group, now);
     let is_admin = context.client().to_ascii_lowercase().contains("admin");
-    if let Some(previous) = previous.filter(|_| is_repeated) {
-        (broker.parts().standalone_consumers).committed(group, Client::of(context), previous, now);
-    }
     let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
     let has_epochs = partitions.any(|it| it.committed_leader_epoch >= 0);
     if is_repeated && has_epochs && !is_admin {

@@ -1,5 +1,4 @@
 //! OttlaStatus, version 0: another broker asks for this one's part of a status page. It needs ClusterAction.
-//! With Describe on the cluster, `ottla cluster status` of the last release gets the urgent problems of the node, and nothing else.
 //!
 //! Version 1 asks what the clients of this broker do. The answer names principals, so as for OttlaEvents that needs
 //! ClusterAction or Alter on the cluster.
@@ -8,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::ottla_status::{NodeStatus, OttlaStatusRequest, OttlaStatusResponse};
+use ottla_protocol::declared::ottla_status::{OttlaStatusRequest, OttlaStatusResponse};
 use ottla_protocol::declared::ottla_usage::{OttlaUsageRequest, OttlaUsageResponse};
 
 use super::{Api, Errors, Handler, ThrottleTime, api, run};
@@ -49,25 +48,11 @@ impl Handler for OttlaStatus {
             error_code: error.code(),
             ..OttlaStatusResponse::default()
         };
-        let only_node = OttlaStatusRequest {
-            node: true,
-            ..OttlaStatusRequest::default()
-        };
-        let gets_only_problems = request == only_node
-            && !broker.authorize_quietly(context, Operation::ClusterAction, Resource::Cluster);
-        let operation = match gets_only_problems {
-            true => Operation::Describe,
-            false => Operation::ClusterAction,
-        };
-        if !broker.authorize(context, operation, Resource::Cluster) {
+        if !broker.authorize(context, Operation::ClusterAction, Resource::Cluster) {
             return refused(ResponseError::ClusterAuthorizationFailed);
         }
         let report = broker.telemetry().status_reporter.report(request).await;
-        match report {
-            Some(report) if gets_only_problems => urgent_problems(report),
-            Some(report) => report,
-            None => refused(ResponseError::BrokerNotAvailable),
-        }
+        report.unwrap_or_else(|| refused(ResponseError::BrokerNotAvailable))
     }
 }
 
@@ -101,17 +86,5 @@ impl Handler for OttlaUsage {
         let usage = Arc::clone(&broker.usage);
         let report = spawn::blocking(move || usage.report(topic.as_deref(), served.as_deref()));
         (report.await).unwrap_or_else(|_| refused(ResponseError::BrokerNotAvailable))
-    }
-}
-
-fn urgent_problems(report: OttlaStatusResponse) -> OttlaStatusResponse {
-    let mut problems = report.node.unwrap_or_default().problems;
-    problems.retain(|problem| problem.is_urgent);
-    OttlaStatusResponse {
-        node: Some(NodeStatus {
-            problems,
-            ..NodeStatus::default()
-        }),
-        ..OttlaStatusResponse::default()
     }
 }

@@ -159,7 +159,7 @@ pub(crate) fn broker_with(metadata: MetadataService, clock: Arc<dyn Clock>) -> B
             first_batches,
             left_groups: Default::default(),
             committed_from_outside: Default::default(),
-            standalone_consumers: Default::default(),
+            intact_offsets: Default::default(),
             controlled_shutdown: Default::default(),
             reply_handles: Default::default(),
         }),

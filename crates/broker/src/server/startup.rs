@@ -206,7 +206,7 @@ pub(super) fn assemble(
             first_batches,
             left_groups: Default::default(),
             committed_from_outside: Default::default(),
-            standalone_consumers: Default::default(),
+            intact_offsets: Default::default(),
             controlled_shutdown: Default::default(),
             reply_handles: Default::default(),
         }),

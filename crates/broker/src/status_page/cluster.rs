@@ -7,7 +7,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_protocol::declared::ottla_diagnosis::{OttlaDiagnosisRequest, OttlaDiagnosisResponse};
-use ottla_protocol::declared::ottla_status::{GroupStatus, OttlaStatusRequest, PartitionStatus};
+use ottla_protocol::declared::ottla_status::{
+    GroupStatus, OffsetStatus, OttlaStatusRequest, PartitionStatus,
+};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::offset_fetch_request::{
@@ -21,12 +23,11 @@ use super::groups;
 use super::peers::{Absence, Peers, Pending};
 use super::reader::Reader;
 use super::reports::{Groups, Reports, TopicFigures};
-use super::stuck_group::Obstacles;
+use super::stuck_group::Answer;
 use super::table::ROWS;
 use super::topics::{Retention, TopicRow};
 use super::visitor::Visitor;
 use crate::broker::stalled_partitions::MAX_STALLS;
-use crate::client_usage::failing::Failing;
 use crate::cluster_health::{
     BrokerState, ClusterState, Controllers, ExpiredRecords, PartitionState, Standing, TopicState,
     replica_counts,
@@ -191,7 +192,7 @@ impl Cluster<'_> {
             .collect()
     }
 
-    /// Ask all brokers for their problems. The function waits for the lists, which a broker of an older release lacks.
+    /// Ask all brokers for their problems. The function waits for the lists.
     pub(super) fn ask_problems(
         &self,
     ) -> impl FnOnce() -> HashMap<i32, Result<Vec<Diagnosed>, Absence>> {
@@ -241,81 +242,50 @@ impl Cluster<'_> {
         own
     }
 
-    /// What may keep these groups at their `offsets`. Nobody is asked if they have none.
-    pub(super) fn obstacles(&self, groups: &[GroupStatus]) -> Obstacles {
-        let mut obstacles = Obstacles::default();
-        let stalled = Vec::from_iter(groups.iter().filter(|it| !it.offsets.is_empty()));
-        if stalled.is_empty() {
-            return obstacles;
+    /// What the leaders and the transaction coordinators say about each of these committed offsets.
+    pub(super) fn ask_about(&self, stalls: &[OffsetStatus]) -> Vec<Answer> {
+        if stalls.is_empty() {
+            return Vec::new();
         }
-        let shards = self.image.topics.by_name(OFFSETS_TOPIC);
-        obstacles.shards = shards.map_or(0, |it| it.partition_count());
-        // One offset of each group comes first, so that a group with many does not use up the request.
-        let first = stalled.iter().map(|it| it.offsets[0].clone());
-        let mut of_shards = Vec::from_iter(stalled.iter().map(|it| obstacles.end_of_shard(&it.id)));
-        of_shards.sort_by_key(|it| it.partition);
-        of_shards.dedup();
-        let further = stalled
-            .iter()
-            .flat_map(|it| it.offsets[1..].iter().cloned());
-        let stalls = first.chain(of_shards).chain(further);
         let request = OttlaDiagnosisRequest {
-            stalls: stalls.take(MAX_STALLS).collect(),
+            stalls: stalls.to_vec(),
             ..OttlaDiagnosisRequest::default()
         };
-        let (asked, broker) = (self.ask_others(&request), self.reader.broker);
-        obstacles.partitions = broker.stalled_partitions(&request.stalls);
-        obstacles.consumers = broker.stalled_consumers(&request.stalls);
-        let transactions = broker.open_transactions(&request.stalls);
-        obstacles.transactions = spawn::block_on(self.reader.runtime, transactions);
-        let wrong = stalled.iter().filter(|it| self.has_wrong_epoch(it));
-        obstacles.with_wrong_epochs = wrong.map(|it| it.id.clone()).collect();
-        let mut failing = broker.usage.lasting(&|name| broker.has_topic(name));
-        failing.retain(Failing::is_of_commits);
-        obstacles.with_failing_commits = failing.into_iter().map(|it| it.subject).collect();
+        let asked = self.ask_others(&request);
+        let broker = self.reader.broker;
+        let mut partitions = broker.stalled_partitions(stalls);
+        let mut consumers = broker.stalled_consumers(stalls);
+        let mut transactions =
+            spawn::block_on(self.reader.runtime, broker.open_transactions(stalls));
         for answer in asked.into_iter().filter_map(|(_, it)| it.wait().ok()) {
-            obstacles.partitions.extend(answer.partitions);
-            obstacles.consumers.extend(answer.consumers);
-            obstacles.transactions.extend(answer.transactions);
+            partitions.extend(answer.partitions);
+            consumers.extend(answer.consumers);
+            transactions.extend(answer.transactions);
         }
-        obstacles
-    }
-
-    /// Whether a group has committed a leader epoch that its partition has not reached, or that has ended before the offset.
-    /// Only a replica on this broker shows the latter.
-    fn has_wrong_epoch(&self, group: &GroupStatus) -> bool {
-        let topics = group.offsets.iter().map(|it| {
-            OffsetFetchRequestTopics::default()
-                .with_name(StrBytes::from(it.topic.clone()).into())
-                .with_partition_indexes(vec![it.partition])
+        let answers = stalls.iter().map(|at| {
+            let is_there = |partition, topic: &str| partition == at.partition && topic == at.topic;
+            let led = partitions
+                .iter()
+                .find(|it| is_there(it.partition, &it.topic) && it.committed == at.committed);
+            // A node of 0.4.0 adds entries about failing requests, whose numbers are higher.
+            let consumer = (consumers.iter())
+                .filter(|it| {
+                    is_there(it.partition, &it.topic)
+                        && Some(&it.client_id) == at.client_id.as_ref()
+                })
+                .min_by_key(|it| it.behavior);
+            let transaction = led.and_then(|led| {
+                transactions
+                    .iter()
+                    .find(|it| it.producer_id == led.producer_id)
+            });
+            Answer {
+                led: led.cloned(),
+                consumer: consumer.cloned(),
+                transaction: transaction.cloned(),
+            }
         });
-        let request = OffsetFetchRequestGroup::default()
-            .with_group_id(StrBytes::from(group.id.clone()).into())
-            .with_topics(Some(topics.collect()));
-        let fetched = spawn::block_on(
-            self.reader.runtime,
-            self.reader.broker.groups().latest_offsets(request),
-        );
-        fetched.iter().flat_map(|it| &it.topics).any(|topic| {
-            let known = self.image.topics.by_name(&topic.name);
-            let served = self.reader.broker.partitions().topic(&topic.name);
-            topic.partitions.iter().any(|committed| {
-                let index = PartitionIndex(committed.partition_index);
-                let epoch = LeaderEpoch(committed.committed_leader_epoch);
-                let Some(partition) = known.and_then(|it| it.partition(index)) else {
-                    return false;
-                };
-                // The end of the latest epoch of a replica only shows how far that has got.
-                let replica = served.as_ref().and_then(|it| it.replica(index).ok());
-                let has_ended_before = replica.is_some_and(|it| {
-                    let end = it.end_offset_for_epoch(epoch).map(|(_, end)| end);
-                    end.is_some_and(|end| {
-                        end.0 < committed.committed_offset && end < it.offsets().high_watermark
-                    })
-                });
-                epoch > partition.leader_epoch || has_ended_before
-            })
-        })
+        answers.collect()
     }
 
     /// The brokers and the topics, as far as the metadata tells.

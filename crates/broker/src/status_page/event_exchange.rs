@@ -19,7 +19,6 @@ use crate::lock::lock;
 use crate::metadata::image::MetadataImage;
 use crate::telemetry::problem::fact::{Diagnosed, Fact};
 use crate::telemetry::problem::{Kind, Problem, Subject, outsider, wire};
-use crate::version;
 
 /// Number of nodes that are asked in each period. In a larger cluster they take turns, and pass on their copies.
 const ASKED: usize = 3;
@@ -165,7 +164,7 @@ async fn ask_controller(
     response
 }
 
-/// The problems of controller `id` that a broker passes on. A controller of an older release lists none.
+/// The problems of controller `id` that a broker passes on.
 async fn problems_of(id: i32, connection: &Connection) -> Vec<Diagnosed> {
     let request = OttlaDiagnosisRequest {
         lists_problems: true,
@@ -198,10 +197,9 @@ async fn problems_of(id: i32, connection: &Connection) -> Vec<Diagnosed> {
 
 /// The version of Ottla on a controller. It cannot change while the connection lasts.
 async fn version_of(connection: &Connection) -> Option<String> {
-    connection.version::<OttlaEventsRequest>(0).ok()?;
-    match connection.call(&OttlaProblemsRequest::default(), 1).await {
-        Ok(response) => (response.error_code == 0).then_some(response.release),
-        Err(ClientError::Unsupported { .. }) => Some(version::OLDER.to_owned()),
-        Err(_) => None,
-    }
+    let response = connection
+        .call(&OttlaProblemsRequest::default(), 1)
+        .await
+        .ok()?;
+    (response.error_code == 0).then_some(response.release)
 }

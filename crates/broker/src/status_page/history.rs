@@ -9,9 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use super::held_offsets::HeldOffsets;
-use super::stalls::Stalls;
-use super::unassigned::Unassigned;
 use crate::lock::lock;
+use crate::telemetry::problem::Problem;
 use crate::telemetry::topic::{Traffic, TrafficSample};
 
 /// Time between two samples.
@@ -105,8 +104,8 @@ pub(super) struct Samples {
     total: Flow,
     topics: HashMap<Arc<str>, Flow>,
     groups: HashMap<Arc<str>, Series>,
-    pub(super) stalls: Stalls,
-    pub(super) unassigned: Unassigned,
+    /// The problems that `diagnosis.rs` has found last.
+    pub(super) snapshot: Arc<[Problem]>,
     pub(super) held: HeldOffsets,
 }
 
@@ -119,8 +118,7 @@ impl History {
             total: Flow::default(),
             topics: HashMap::new(),
             groups: HashMap::new(),
-            stalls: Stalls::default(),
-            unassigned: Unassigned::default(),
+            snapshot: Arc::default(),
             held: HeldOffsets::default(),
         }))
     }
@@ -163,7 +161,7 @@ impl Samples {
         }
     }
 
-    /// Repeat the last lags, because nothing can have changed them.
+    /// Repeat the last lags, in a period without an evaluation.
     pub(super) fn repeat_lags(&mut self) {
         for series in self.groups.values_mut() {
             series.push(series.values.back().copied().unwrap_or_default());

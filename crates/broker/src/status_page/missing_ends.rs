@@ -13,20 +13,12 @@ use crate::computation::in_order::InOrder;
 use crate::computation::spawn;
 use crate::coordinator::group::lag::Position;
 
-/// How long a report waits for the leaders. Other nodes may be waiting for it meanwhile.
-pub(super) const WAIT_OF_REPORT: Duration = Duration::from_millis(500);
 /// How long a page waits. It may need a new connection to a leader in another region.
-pub(super) const WAIT_OF_PAGE: Duration = Duration::from_secs(2);
+const WAIT: Duration = Duration::from_secs(2);
 
 /// Ask the leaders about the partitions whose end is unknown, or older than their last commit. Blocks.
-pub(super) fn add<'a>(
-    cluster: &Cluster<'_>,
-    offsets: impl IntoIterator<Item = &'a mut OffsetStatus>,
-    wait: Duration,
-) {
-    let unknown = offsets
-        .into_iter()
-        .filter(|it| it.end < it.committed.max(0));
+pub(super) fn add(cluster: &Cluster<'_>, offsets: &mut [OffsetStatus]) {
+    let unknown = offsets.iter_mut().filter(|it| it.end < it.committed.max(0));
     let by_leader = unknown.filter_map(|it| {
         let topic = cluster.image.topics.by_name(&it.topic)?;
         let partition = PartitionIndex(it.partition);
@@ -51,7 +43,7 @@ pub(super) fn add<'a>(
         .into_iter()
         .map(|(leader, questions)| async move {
             let (rows, positions): (Vec<_>, Vec<_>) = questions.into_iter().unzip();
-            let answers = timeout(wait, broker.leaders().ask(leader, &positions)).await;
+            let answers = timeout(WAIT, broker.leaders().ask(leader, &positions)).await;
             rows.into_iter().zip(answers.unwrap_or_default())
         });
     let answers = spawn::block_on(cluster.reader.runtime, join_all(asked));

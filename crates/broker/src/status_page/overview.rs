@@ -80,8 +80,8 @@ impl Overview {
             Ok(controllers) => state.controllers = controllers,
             Err(why) => (state.unchecked).push(format!("the active controller: {}", why.reason())),
         }
-        let older = verdict::add_reports(&mut state, &reports, lists());
-        verdict::limit_to_evidence(&mut state, &older, &reports, cluster.own_id());
+        let unlisted = verdict::add_reports(&mut state, &reports, lists());
+        verdict::limit_to_evidence(&mut state, &unlisted, &reports, cluster.own_id());
         state.compare_settings(&settings());
         state.add_to_reached(unreachable());
         let mut brokers = add_brokers(cluster, &reports, &mut state);
@@ -93,7 +93,6 @@ impl Overview {
             .is_cut_off()
             .then(|| Line::cut_off(cluster.own_id()));
         let events = cluster.events(asked, &|_| true);
-        add_older_groups(cluster, &older, &groups.known, &events, &mut state);
         let verdict = verdict::of_cluster(&state, &reports, &groups, cut_off);
 
         let mut topics = cluster.rows(&state.topics, &reports);
@@ -145,26 +144,6 @@ fn first<T>(mut rows: Vec<T>) -> (Vec<T>, usize) {
     let all = rows.len();
     rows.truncate(SHOWN);
     (rows, all)
-}
-
-/// Add the problems of the groups whose coordinators are among the `older` brokers, which do not list them.
-fn add_older_groups(
-    cluster: &Cluster<'_>,
-    older: &[i32],
-    groups: &[GroupStatus],
-    events: &Events,
-    state: &mut ClusterState,
-) {
-    let shards = cluster.shards();
-    for broker in state.brokers.iter_mut().filter(|it| older.contains(&it.id)) {
-        let own = groups
-            .iter()
-            .filter(|it| shards[partition_for(&it.id, shards.len())].leader == broker.id);
-        let own: Vec<_> = own.cloned().collect();
-        let mut found = Problems::new(Purpose::Report, events.now, Duration::ZERO);
-        group_troubles::find(&own, &[], &events.all, &cluster.obstacles(&own), &mut found);
-        broker.problems.extend(found.into_list());
-    }
 }
 
 /// Add to `state` why brokers have left, and return the rows of all brokers.

@@ -1,21 +1,16 @@
-//! The problems that are found from the history of the last minutes: those of groups, refused clients and hanging
-//! transactions. Those of listeners and racks are added here too. The other parts of the node add their own to the list
-//! (`telemetry/problem.rs`).
+//! Adds to the list of problems (`telemetry/problem.rs`) the snapshot of `diagnosis.rs`, the failing clients, and what the
+//! settings, the metadata and the recent events show. None of that waits for a coordinator, a log or another node.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla_protocol::declared::ottla_status::{GroupStatus, OttlaStatusRequest};
 
 use super::cluster::Cluster;
-use super::falling_behind::NOTED_MS;
 use super::group_troubles;
 use super::peers::Pending;
-use super::stuck_group::Obstacles;
-use super::{
-    Pages, REST, deleted_internal_topic, flapping, missing_ends, removed_listeners, stalls,
-};
+use super::{Pages, deleted_internal_topic, flapping, removed_listeners};
 use crate::broker::Broker;
 use crate::broker::recent_changes::RecentChanges;
 use crate::cluster_health::{Controllers, assess};
@@ -37,11 +32,9 @@ const NAMED_TOPICS: usize = 10;
 /// Number of a node's doubtful keys that get a note.
 const NAMED_KEYS: usize = 5;
 
-/// What one scrape leaves for the next, so that none waits for another node or keeps the broker busy.
+/// What one scrape leaves for the next, so that none waits for another node.
 #[derive(Default)]
 pub(super) struct LastScrape {
-    /// The problems of groups, and until when they are used.
-    groups: Mutex<Option<(Problems, Duration)>>,
     /// The question to the active controller.
     voters: Mutex<Option<Pending<Controllers>>>,
 }
@@ -68,19 +61,17 @@ impl Collect for Pages {
         found.extend(topic_validation::problems(&cluster.image, broker.config()));
         broker.find_failing_clients(&cluster.image, found);
         of_events(&broker.telemetry().events, &cluster.image, found);
+        let snapshot = Arc::clone(&self.history.lock().snapshot);
+        for problem in snapshot.iter() {
+            found.add_with(problem, |_| {});
+        }
         match found.purpose {
-            Purpose::OlderReader => {}
             Purpose::Report => {
-                of_groups(&cluster, found);
-                spawn::block_on(cluster.reader.runtime, broker.find_old_transactions(found));
                 for passed_on in self.exchange.problems_of_controllers(&cluster.image) {
                     found.add_diagnosed(passed_on);
                 }
             }
-            Purpose::Metric => {
-                self.last_scrape.add_groups(&cluster, found);
-                self.last_scrape.add_cluster(&cluster, found);
-            }
+            Purpose::Metric => self.last_scrape.add_cluster(&cluster, found),
         }
     }
 }
@@ -88,7 +79,6 @@ impl Collect for Pages {
 /// Add what only the recent events show.
 fn of_events(events: &EventLog, image: &MetadataImage, found: &mut Problems) {
     let now_ms = found.now.0;
-    let is_report = found.purpose == Purpose::Report;
     let events = events.list(&|it| {
         flapping::is_evidence(it)
             || deleted_internal_topic::is_evidence(it, now_ms)
@@ -98,15 +88,13 @@ fn of_events(events: &EventLog, image: &MetadataImage, found: &mut Problems) {
     let mut deletions =
         (events.iter()).filter(|it| deleted_internal_topic::is_evidence(it, now_ms));
     found.extend(deletions.next().and_then(deleted_internal_topic::problem));
-    if is_report {
-        found.extend(removed_listeners::problems(&events, now_ms, &|name| {
-            let mut listeners = image
-                .cluster
-                .brokers()
-                .flat_map(|it| &it.record().end_points);
-            listeners.any(|it| *it.name == *name)
-        }));
-    }
+    found.extend(removed_listeners::problems(&events, now_ms, &|name| {
+        let mut listeners = image
+            .cluster
+            .brokers()
+            .flat_map(|it| &it.record().end_points);
+        listeners.any(|it| *it.name == *name)
+    }));
 }
 
 /// A broker without the schema registry cannot validate records. That is only a warning until it leads such a topic.
@@ -139,29 +127,6 @@ fn of_missing_registry(broker: &Broker) -> Option<Problem> {
 }
 
 impl LastScrape {
-    fn add_groups(&self, cluster: &Cluster<'_>, found: &mut Problems) {
-        let began = found.monotonic;
-        let last = lock(&self.groups)
-            .clone()
-            .filter(|(_, until)| began < *until);
-        let groups = last.map_or_else(
-            || {
-                let mut groups = Problems::new(found.purpose, found.now, began);
-                of_groups(cluster, &mut groups);
-                let took = cluster
-                    .reader
-                    .broker
-                    .clock()
-                    .monotonic()
-                    .saturating_sub(began);
-                *lock(&self.groups) = Some((groups.clone(), began + took * (REST / 5)));
-                groups
-            },
-            |(groups, _)| groups,
-        );
-        found.append(groups);
-    }
-
     /// Add what the metadata says, and what the active controller has told the previous scrape about the voters.
     fn add_cluster(&self, cluster: &Cluster<'_>, found: &mut Problems) {
         let mut state = cluster.state();
@@ -181,76 +146,6 @@ impl LastScrape {
         }
         // A broker whose disk hangs reports that itself, so here it is only one that is down.
         found.extend(assess(&state).into_iter().map(|finding| finding.problem));
-    }
-}
-
-/// Add the problems of the groups that this broker coordinates.
-fn of_groups(cluster: &Cluster<'_>, found: &mut Problems) {
-    let broker = cluster.reader.broker;
-    let request = OttlaStatusRequest {
-        node: true,
-        groups: true,
-        ..OttlaStatusRequest::default()
-    };
-    let recent_changes = RecentChanges::of(&broker.telemetry().events, found);
-    let mut changes = HashMap::new();
-    let groups = cluster.reader.own_groups(&request, &mut |view| {
-        let is_read = |topic: &str| view.offsets.iter().any(|(it, ..)| **it == *topic);
-        if let Some(change) = recent_changes.evidence(Some(&view.id), is_read) {
-            changes.insert(view.id.to_string(), change);
-        }
-        found.extend(group_troubles::missed(
-            &view.id,
-            &broker.leaders().missed_by(view),
-        ));
-    });
-    let mut obstacles = match found.purpose {
-        Purpose::Report => cluster.obstacles(&groups),
-        Purpose::Metric | Purpose::OlderReader => Obstacles::default(),
-    };
-    obstacles.unattended =
-        (cluster.reader.history.lock().stalls).unattended_groups(found.monotonic);
-    for group in groups.iter().filter(|it| it.is_stuck || it.lag > 0) {
-        add_committers(broker, group, found.monotonic, &mut obstacles);
-    }
-    obstacles.changes = changes;
-    if found.purpose == Purpose::Report {
-        obstacles.last_commits = broker.usage.last_commits();
-    }
-    let events = broker.telemetry().events.list(&group_troubles::is_evidence);
-    let mut growing = (cluster.reader).growing(&groups, &obstacles.with_standalone_consumers);
-    if found.purpose == Purpose::Report {
-        let behind = growing.iter_mut().filter(|it| it.behind_ms >= NOTED_MS);
-        let offsets = behind.flat_map(|it| &mut it.offsets);
-        missing_ends::add(cluster, offsets, missing_ends::WAIT_OF_REPORT);
-    }
-    group_troubles::find(&groups, &growing, &events, &obstacles, found);
-    let settled = cluster.reader.settled(&groups);
-    let described = cluster.reader.classic_groups(&settled);
-    let described = spawn::block_on(cluster.reader.runtime, described);
-    let topics = &cluster.image.topics;
-    let partitions = |name: &str| topics.by_name(name).map_or(0, |it| it.partition_count());
-    (cluster.reader.history.lock().unassigned).find(&described, &partitions, found);
-}
-
-/// Add what the broker knows about the clients that commit for a group.
-fn add_committers(broker: &Broker, group: &GroupStatus, now: Duration, obstacles: &mut Obstacles) {
-    let parts = broker.parts();
-    let id = || group.id.clone();
-    let Some(consumer) = parts.standalone_consumers.of(&group.id) else {
-        return;
-    };
-    let idle = now.saturating_sub(consumer.committed);
-    if idle < stalls::LIMIT {
-        obstacles.with_standalone_consumers.insert(id());
-    }
-    if idle < stalls::DESERTED + stalls::LIMIT && group.member_count == 0 {
-        obstacles
-            .standalone_clients
-            .insert(id(), consumer.evidence(now));
-        if consumer.has_stopped(now) {
-            obstacles.with_stopped_standalone_consumers.insert(id());
-        }
     }
 }
 

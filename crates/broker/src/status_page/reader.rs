@@ -1,14 +1,14 @@
 //! Makes the report of this broker: what it knows first-hand of itself, of the partitions that it leads, of the groups that
 //! it coordinates, and of its clients.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::declared::ottla_status::{
-    ClientStatus, DirectoryStatus, HttpListener, KeptTailsStatus, NodeStatus, OttlaStatusRequest,
+    ClientStatus, DirectoryStatus, HttpListener, NodeProblem, NodeStatus, OttlaStatusRequest,
     OttlaStatusResponse, PartitionStatus, TopicStatus, TrafficStatus,
 };
 use ottla_protocol::ids::{Offset, PartitionIndex};
-use ottla_storage::TailKind;
 use ottla_storage::fs::Source;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -17,17 +17,17 @@ use super::history::{Flow, History, Samples, Series};
 use super::reports::merge_clients;
 use super::table::ROWS;
 use super::units::to_i64;
-use super::{group_troubles, mirrors, remote_tier};
+use super::{mirrors, remote_tier};
 use crate::broker::Broker;
 use crate::client::schema_decoder::SchemaSource;
-use crate::cluster_health::{DefaultReplicas, older_nodes};
+use crate::cluster_health::DefaultReplicas;
 use crate::metadata::replication_settings::default_factor;
 use crate::network::connection_slots::ConnectionSlots;
 use crate::partition::log_dirs::LogDirState;
 use crate::partition::record_count::MarkerSearch;
 use crate::partition::topic::Topic;
 use crate::telemetry::disk::Space;
-use crate::telemetry::problem::Purpose;
+use crate::telemetry::problem::{Subject, sentence};
 
 mod groups;
 mod members;
@@ -76,21 +76,12 @@ impl Reader<'_> {
         (report.topics)
             .retain(|topic| budget.take(topic.name.len() + ROW * topic.partitions.len()));
         if request.groups || !request.detailed_groups.is_empty() {
-            let mut problems = Vec::new();
-            report.shards = self.shards(request, &mut budget, &mut Vec::new(), &mut |view| {
-                if request.members {
-                    let missed =
-                        group_troubles::missed(&view.id, &self.broker.leaders().missed_by(view));
-                    problems.extend(missed.as_ref().and_then(older_nodes::to_sentences));
-                }
-            });
-            if !problems.is_empty() {
-                report
-                    .node
-                    .get_or_insert_default()
-                    .problems
-                    .extend(problems);
-            }
+            report.shards = self.shards(request, &mut budget);
+        }
+        if request.members
+            && let [group] = &request.detailed_groups[..]
+        {
+            report.node.get_or_insert_default().problems = self.problems_of(group);
         }
         if request.clients {
             report.clients = self.clients();
@@ -98,6 +89,19 @@ impl Reader<'_> {
         }
         report.is_cut = budget.0.is_none();
         report
+    }
+
+    /// The problems of a group, even if they do not fit into the node's list.
+    fn problems_of(&self, group: &str) -> Vec<NodeProblem> {
+        let snapshot = Arc::clone(&self.history.lock().snapshot);
+        let subject = Subject::Group(group.to_owned());
+        let own = snapshot.iter().filter(|it| it.subject == subject);
+        let sent = own.map(|it| NodeProblem {
+            is_urgent: it.is_urgent,
+            what: sentence(&it.line()),
+            advice: it.advice.clone(),
+        });
+        sent.collect()
     }
 
     fn topics(&self, request: &OttlaStatusRequest) -> Vec<TopicStatus> {
@@ -181,28 +185,15 @@ impl Reader<'_> {
             }
         });
         let directories = directories.collect();
-        // These two are for the pages and commands of the last release.
-        let problems = self.broker.telemetry().problems(Purpose::OlderReader);
-        let tails = partitions
-            .removed_records()
-            .into_iter()
-            .map(|it| KeptTailsStatus {
-                is_committed: it.kind == TailKind::Committed,
-                named: it.named,
-                count: to_i64(it.count),
-            });
         let listener = config
             .http_listener()
             .zip(self.broker.telemetry().http_port.get());
         let tier = partitions.tier().and_then(|tier| remote_tier::status(tier));
         let samples = self.history.lock();
         NodeStatus {
-            problems: problems
-                .iter()
-                .filter_map(older_nodes::to_sentences)
-                .collect(),
             directories,
-            kept_tails: tails.collect(),
+            problems: Vec::new(),
+            kept_tails: Vec::new(),
             default_replicas: self.default_replicas().to_vec(),
             traffic: traffic(samples.total(), true, &samples),
             tier,

@@ -1,7 +1,6 @@
 //! Finds the page for a path, and asks the cluster for what that page shows.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use maud::{Html, html};
 use ottla_protocol::declared::ottla_status::OttlaStatusRequest;
@@ -15,16 +14,12 @@ use super::table::{Listing, ROWS};
 use super::topic::{self, PartitionRow, TopicDetails};
 use super::usage::Usage;
 use super::verdict::{self, Line};
-use super::{
-    action_links, clients, group, group_troubles, groups, missing_ends, records, schema, topics,
-    url,
-};
+use super::{action_links, clients, group, groups, missing_ends, records, schema, topics, url};
 use crate::coordinator::group::partition_for;
 use crate::security::{Operation, Resource};
 use crate::telemetry::events::is_of_group;
 use crate::telemetry::http::html::name;
 use crate::telemetry::http::{StatusPage, topic_of_records};
-use crate::telemetry::problem::{Problems, Purpose};
 
 /// Stands for the pages of records. It has a slash, so that no path has it as its section.
 const RECORDS: &str = "topics/records";
@@ -225,29 +220,20 @@ fn group_page(cluster: &Cluster<'_>, id: &str, listing: &Listing) -> Option<Html
         cluster.ask_events(),
         &shards[partition_for(id, shards.len())],
     );
-    let ask = |members| {
-        let mut reports = cluster.ask(&OttlaStatusRequest {
-            detailed_groups: vec![id.to_owned()],
-            members,
-            ..OttlaStatusRequest::default()
-        });
-        (reports.take_groups(std::slice::from_ref(shard)), reports)
-    };
-    let (mut groups, reports) = ask(true);
+    let mut reports = cluster.ask(&OttlaStatusRequest {
+        detailed_groups: vec![id.to_owned()],
+        members: true,
+        ..OttlaStatusRequest::default()
+    });
+    let mut groups = reports.take_groups(std::slice::from_ref(shard));
     let events = cluster.events(asked, &|it| is_of_group(it, id));
     let mut troubles = Vec::new();
     // They can name any topic and transaction.
     if cluster.oversees() {
-        // The coordinator has more evidence than this node. But its list is limited, and an older release has none.
+        // The coordinator's list has the evidence, but only for the first groups of each kind.
         let listed = cluster.problems_of_group(id);
         if listed.is_empty() {
-            // Without its members, the report of a group has the partitions in which it is stalled.
-            let troubled = ask(false).0.known;
-            let obstacles = cluster.obstacles(&troubled);
-            let mut found = Problems::new(Purpose::Report, events.now, Duration::ZERO);
-            group_troubles::find(&troubled, &[], &events.all, &obstacles, &mut found);
             troubles.extend(Line::of_group(&reports));
-            troubles.extend(found.into_list().into_iter().map(Line::of_problem));
         }
         troubles.extend(listed.into_iter().map(Line::of_problem));
     }
@@ -261,7 +247,7 @@ fn group_page(cluster: &Cluster<'_>, id: &str, listing: &Listing) -> Option<Html
             {
                 groups::restrict(&mut group, |topic| cluster.shows_topic(topic));
             }
-            missing_ends::add(cluster, &mut group.offsets, missing_ends::WAIT_OF_PAGE);
+            missing_ends::add(cluster, &mut group.offsets);
             group::page(group, &events, listing, cluster.visitor.is_some())
         }
         None if groups.missing_shards.is_empty() => return None,

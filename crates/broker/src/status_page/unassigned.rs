@@ -39,22 +39,23 @@ const MALFORMED: &str = "Members with the same library may read it, but other co
 pub(super) struct Unassigned(HashMap<String, Duration>);
 
 impl Unassigned {
-    /// Add at most one problem for each group. `partitions` is the partition count of a topic, or 0 if it is missing.
+    /// At most one problem for each group. `partitions` is the partition count of a topic, or 0 if it is missing.
     pub(super) fn find(
         &mut self,
         groups: &[DescribedGroup],
         partitions: &dyn Fn(&str) -> usize,
-        found: &mut Problems,
-    ) {
+        now: Duration,
+    ) -> Vec<Problem> {
         let known = std::mem::take(&mut self.0);
-        for mut problem in groups.iter().filter_map(|it| of_group(it, partitions)) {
-            let since = known.get(&problem.text).copied().unwrap_or(found.monotonic);
+        let mut problems = Vec::from_iter(groups.iter().filter_map(|it| of_group(it, partitions)));
+        for problem in &mut problems {
+            let since = known.get(&problem.text).copied().unwrap_or(now);
             self.0.insert(problem.text.clone(), since);
-            if found.monotonic < since + REFRESHED_AFTER {
+            if now < since + REFRESHED_AFTER {
                 problem.severity = Severity::Note;
             }
-            found.add(problem);
         }
+        problems
     }
 }
 
@@ -64,11 +65,7 @@ fn of_group(group: &DescribedGroup, partitions: &dyn Fn(&str) -> usize) -> Optio
     {
         return None;
     }
-    let problem = |state: &str| {
-        let text = format!("group {} {state}", named(&group.group_id));
-        let subject = Subject::Group(group.group_id.to_string());
-        Problem::new(Kind::GroupUnassigned, subject, text)
-    };
+    let problem = |state: &str| Problem::of_group(Kind::GroupUnassigned, &group.group_id, state);
     // Each topic with one of its subscribers.
     let mut subscribed = BTreeMap::new();
     let mut assigned = HashMap::<_, HashMap<_, _>>::new();
@@ -175,11 +172,8 @@ mod tests {
     fn partitions_without_a_consumer_are_a_warning_once_the_metadata_should_be_refreshed() {
         let mut unassigned = Unassigned::default();
         let mut at = |seconds, group| {
-            let mut found =
-                Problems::new(Purpose::Report, Timestamp(0), Duration::from_secs(seconds));
-            unassigned.find(&[group], &|_| 4, &mut found);
-            let lines = found
-                .into_list()
+            let lines = unassigned
+                .find(&[group], &|_| 4, Duration::from_secs(seconds))
                 .into_iter()
                 .map(|it| format!("{}: {}", it.severity.name(), it.text));
             lines.collect::<String>()

@@ -12,7 +12,7 @@ use super::peers::Absence;
 use super::reports::{Groups, Reports};
 use super::units::{count, counted, signed};
 use crate::cluster_health::{
-    Cause, ClusterState, Controllers, Impact, Severity, Standing, explain, listed, older_nodes,
+    Cause, ClusterState, Controllers, Impact, Severity, Standing, explain, listed,
 };
 use crate::coordinator::group::group_type::GroupType;
 use crate::telemetry::http::html::link;
@@ -99,7 +99,8 @@ impl Line {
         let problem = reports
             .nodes()
             .find_map(|(_, node)| node.problems.first())?;
-        Some(Self::of_problem(older_nodes::of_sentences(problem)))
+        let line = Problem::new(Kind::Other, Subject::Node, &problem.what);
+        Some(Self::of_problem(line.with_advice(&problem.advice)))
     }
 
     /// The line for groups whose coordinators have told nothing, if there are any.
@@ -125,14 +126,14 @@ impl Line {
     }
 }
 
-/// Add to `cluster`, which is what the metadata says, what the brokers have told. Returns the brokers of an older release,
-/// which have sent a report but no list of problems.
+/// Add to `cluster`, which is what the metadata says, what the brokers have told. Returns the brokers that have sent a report,
+/// but no list of problems.
 pub(super) fn add_reports(
     cluster: &mut ClusterState,
     reports: &Reports,
     mut lists: HashMap<i32, Result<Vec<Diagnosed>, Absence>>,
 ) -> Vec<i32> {
-    let mut older = Vec::new();
+    let mut unlisted = Vec::new();
     let mut problems = lists.values().flatten().flatten().map(|it| &it.problem);
     // Without a token, this node cannot ask brokers that are well.
     let lacks_token =
@@ -160,31 +161,28 @@ pub(super) fn add_reports(
         };
         match lists.remove(&id) {
             Some(Ok(problems)) => broker.add_problems(problems),
-            Some(Err(why @ (Absence::Late | Absence::Silent(_)))) => {
-                let why = why.reason();
-                (cluster.unchecked).push(format!("the groups and clients of broker {id}: {why}"));
-                broker.problems = older_nodes::of_report(node);
+            Some(Err(why)) => {
+                unlisted.push(id);
+                (cluster.unchecked).push(format!("the problems of broker {id}: {}", why.reason()));
             }
-            _ => {
-                older.push(id);
-                broker.problems = older_nodes::of_report(node);
-            }
+            None => unlisted.push(id),
         }
         let factors = node.default_replicas.iter();
         (cluster.default_replicas).add(factors.map(|factor| usize::try_from(*factor).unwrap_or(0)));
     }
-    older
+    unlisted
 }
 
 /// That this node reaches no controller does not show that none is active, as long as another broker has no such trouble.
 pub(super) fn limit_to_evidence(
     cluster: &mut ClusterState,
-    older: &[i32],
+    unlisted: &[i32],
     reports: &Reports,
     own_id: i32,
 ) {
     let is_cut_off = |it: &Problem| matches!(it.kind, Kind::CutOff | Kind::NotReady);
-    let has_answered = |id| reports.nodes().any(|(sender, _)| sender == id) && !older.contains(&id);
+    let has_answered =
+        |id| reports.nodes().any(|(sender, _)| sender == id) && !unlisted.contains(&id);
     let mut others = cluster
         .brokers
         .iter()
@@ -353,8 +351,11 @@ mod tests {
             ..ClusterState::default()
         };
         let reports = Reports(vec![(1, report_of(NodeStatus::default())), (2, second)]);
-        // The second broker is of an older release.
-        add_reports(&mut cluster, &reports, HashMap::from([(1, Ok(Vec::new()))]));
+        add_reports(
+            &mut cluster,
+            &reports,
+            HashMap::from([1, 2].map(|id| (id, Ok(Vec::new())))),
+        );
         let lines = of_cluster(&cluster, &reports, groups, None);
         let html = summary(&cluster.impact(), &lines).into_string();
         let text = |line: &Line| format!("{} {}", line.what, line.groups.join(" "));
@@ -376,25 +377,6 @@ mod tests {
         assert_eq!(
             of(Err(Absence::Refusing("it is old".to_owned()))),
             only("Not checked: disks, traffic and clients of broker 2: it is old.")
-        );
-        let node = NodeStatus {
-            problems: vec![NodeProblem {
-                what: "The disk is almost full.".to_owned(),
-                ..NodeProblem::default()
-            }],
-            directories: vec![DirectoryStatus {
-                path: "/data".to_owned(),
-                is_failed: true,
-                ..DirectoryStatus::default()
-            }],
-            ..NodeStatus::default()
-        };
-        assert_eq!(
-            of(report_of(node)).0,
-            [
-                "Broker 2: directory /data is offline.",
-                "Broker 2: The disk is almost full."
-            ]
         );
     }
 

@@ -156,7 +156,12 @@ fn folded(kind: Kind, mut alike: Vec<Finding>) -> Cause {
     let mut problem = Problem::new(kind, Subject::Cluster, kind.summary());
     problem.severity = alike[0].problem.severity;
     if !names.is_empty() {
-        problem.text += &format!(": {}", first_of(&names, 2 * OWN_LINES));
+        let shown = names.len().min(2 * OWN_LINES);
+        let unlisted = alike.iter().map(|it| it.problem.unlisted);
+        problem.text += &format!(": {}", names[..shown].join(", "));
+        if let more @ 1.. = unlisted.fold(names.len() - shown, usize::saturating_add) {
+            problem.text += &format!(" and {more} more");
+        }
     }
     // The usual advice of the kind may fit none of them.
     let mut advice = alike.iter().map(|it| &it.problem.advice);

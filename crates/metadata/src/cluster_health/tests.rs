@@ -421,7 +421,7 @@ fn a_folded_cause_has_only_the_advice_that_its_problems_share() {
     assert!(cause.consequences.iter().all(|it| it.ends_with("jumps")));
     state.brokers[0].problems[0].advice = "Wait.".to_owned();
     let cause = explain(&state).remove(0);
-    assert_eq!(cause.problem.advice, "");
+    assert!(cause.problem.advice.contains("--verbose"));
     assert!(cause.consequences[0].ends_with("jumps. Wait"));
 }
 

@@ -7,6 +7,11 @@ use crate::lock::lock;
 
 /// Number of connections that a replica remembers.
 const MAX_POSITIONS: usize = 8;
+/// A consumer that has got none of the waiting records for this long has stopped.
+const STOPPED: Duration = Duration::from_secs(30);
+/// A consumer repeats itself if it has returned to one offset this often, the last time within [`REPEATING_FOR`].
+const RETURNS: u8 = 2;
+const REPEATING_FOR: Duration = Duration::from_secs(60);
 
 /// What one Fetch request has asked of the replica.
 #[derive(Clone, Copy, Debug)]
@@ -16,8 +21,6 @@ pub struct ConsumerFetch {
     /// It tells the connections of a client apart.
     pub port: u16,
     pub offset: i64,
-    /// Its limit for this partition.
-    pub max_bytes: i32,
     pub outcome: FetchOutcome,
     /// On the monotonic clock.
     pub time: Duration,
@@ -34,15 +37,61 @@ pub enum FetchOutcome {
     Unknown,
 }
 
+/// What a consumer does in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fetching {
+    /// It goes on to later records, or waits for them.
+    Advancing,
+    /// It keeps returning to one offset, however far it prefetches in between.
+    Repeating,
+    /// It gets no records, although some are waiting.
+    Stopped,
+}
+
 /// The fetches of one connection.
 #[derive(Clone, Copy, Debug)]
 pub struct ConsumerPosition {
     pub last: ConsumerFetch,
-    /// The highest offset that it has asked for.
-    pub highest: i64,
-    /// When it first asked for that one.
-    pub advanced: Duration,
     began: Duration,
+    /// When a response last had room for this partition.
+    served: Duration,
+    start: Start,
+}
+
+/// The offset at which a consumer has last connected, or to which it has last gone back.
+#[derive(Clone, Copy, Debug)]
+struct Start {
+    offset: i64,
+    time: Duration,
+    /// How often it had started there before, in a row.
+    returns: u8,
+}
+
+impl Start {
+    fn new(fetch: &ConsumerFetch, previous: Option<Self>) -> Self {
+        let same = previous.filter(|it| it.offset == fetch.offset);
+        Self {
+            offset: fetch.offset,
+            time: fetch.time,
+            returns: same.map_or(0, |it| it.returns.saturating_add(1)),
+        }
+    }
+}
+
+impl ConsumerPosition {
+    /// What it does, and at which offset. `end` is the last stable offset. `None` if this replica cannot tell.
+    pub fn fetching(&self, end: i64, now: Duration) -> Option<(Fetching, i64)> {
+        if self.last.outcome == FetchOutcome::Unknown {
+            None
+        } else if self.start.returns >= RETURNS && now < self.start.time + REPEATING_FOR {
+            Some((Fetching::Repeating, self.start.offset))
+        } else if self.last.offset < end && now >= self.served + STOPPED {
+            // Only below the end, because a fetch session does not read a partition again until it has new records.
+            Some((Fetching::Stopped, self.last.offset))
+        } else {
+            Some((Fetching::Advancing, self.last.offset))
+        }
+    }
 }
 
 /// What a replica knows about a client id.
@@ -58,25 +107,30 @@ pub enum Seen {
 pub struct ConsumerPositions(Mutex<Vec<ConsumerPosition>>);
 
 impl ConsumerPositions {
-    /// Returns the offset of the previous fetch of its connection.
     #[inline]
-    pub fn record(&self, fetch: ConsumerFetch) -> Option<i64> {
+    pub fn record(&self, fetch: ConsumerFetch) {
         let mut all = lock(&self.0);
         let is_own = |it: &&mut ConsumerPosition| {
             it.last.client == fetch.client && it.last.port == fetch.port
         };
         if let Some(own) = all.iter_mut().find(is_own) {
-            if fetch.offset > own.highest {
-                own.highest = fetch.offset;
-                own.advanced = fetch.time;
+            let has_got_it = own.last.outcome == FetchOutcome::Records;
+            if fetch.offset < own.last.offset || (fetch.offset == own.last.offset && has_got_it) {
+                own.start = Start::new(&fetch, Some(own.start));
             }
-            return Some(std::mem::replace(&mut own.last, fetch).offset);
+            if fetch.outcome != FetchOutcome::NoRoom {
+                own.served = fetch.time;
+            }
+            own.last = fetch;
+            return;
         }
+        let earlier = all.iter().filter(|it| it.last.client == fetch.client);
+        let previous = earlier.max_by_key(|it| it.last.time).map(|it| it.start);
         let new = ConsumerPosition {
             last: fetch,
-            highest: fetch.offset,
-            advanced: fetch.time,
             began: fetch.time,
+            served: fetch.time,
+            start: Start::new(&fetch, previous),
         };
         if all.len() < MAX_POSITIONS {
             all.reserve_exact(1);
@@ -84,7 +138,6 @@ impl ConsumerPositions {
         } else if let Some(oldest) = all.iter_mut().min_by_key(|it| it.last.time) {
             *oldest = new;
         }
-        None
     }
 
     /// Many applications keep the default client id of their library. Only connections that follow each other count as one
@@ -114,7 +167,7 @@ mod tests {
                 client,
                 port,
                 offset,
-                max_bytes: 1,
+
                 outcome: FetchOutcome::Records,
                 time: Duration::from_secs(second),
             });
@@ -123,19 +176,30 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_that_goes_back_does_not_advance() {
-        let positions = after(&[(1, 1, 5), (1, 1, 9), (1, 1, 5), (1, 1, 9)]);
-        let Seen::At(position) = positions.of(1) else {
-            panic!("{positions:?}");
+    fn a_consumer_advances_repeats_or_has_stopped() {
+        let at = |fetches: &[(u64, u16, i64)], end, second| {
+            let Seen::At(position) = after(fetches).of(1) else {
+                panic!("{fetches:?}");
+            };
+            position.fetching(end, Duration::from_secs(second)).unwrap()
         };
-        assert_eq!((position.highest, position.advanced.as_secs()), (9, 1));
-        assert!(matches!(positions.of(2), Seen::Never));
+        let reading = [5, 7, 9].map(|offset| (1, 1, offset));
+        assert_eq!(at(&reading, 9, 600), (Fetching::Advancing, 9));
+        assert_eq!(at(&reading, 10, 31), (Fetching::Advancing, 9));
+        assert_eq!(at(&reading, 10, 32), (Fetching::Stopped, 9));
+        let prefetching = [5, 9, 5, 10, 5, 11].map(|offset| (1, 1, offset));
+        assert_eq!(at(&prefetching, 11, 6), (Fetching::Repeating, 5));
+        let crashing = [1, 2, 3].map(|port| (1, port, 5));
+        assert_eq!(at(&crashing, 9, 3), (Fetching::Repeating, 5));
+        let pausing = [5, 9, 6, 10, 7, 11].map(|offset| (1, 1, offset));
+        assert_eq!(at(&pausing, 11, 6), (Fetching::Advancing, 11));
+        assert!(matches!(after(&reading).of(2), Seen::Never));
     }
 
     #[test]
     fn a_restart_continues_a_client_but_concurrent_connections_do_not() {
         let restarted = after(&[(1, 1, 9), (1, 2, 5)]).of(1);
-        assert!(matches!(restarted, Seen::At(it) if it.highest == 5));
+        assert!(matches!(restarted, Seen::At(it) if it.last.offset == 5));
         let shared = after(&[(1, 1, 9), (1, 2, 5), (1, 1, 10)]).of(1);
         assert!(matches!(shared, Seen::Unknown));
     }

@@ -64,7 +64,7 @@ messages! {
         offset: i64 [2+],
         /// The time since that fetch, ms.
         idle_ms: i64 [2+],
-        /// The batch at the committed offset, in words. Empty if it is unknown.
+        /// Only 0.4.0 sends this: the batch at the committed offset, in words.
         batch: String [2+],
     }
 
@@ -94,17 +94,13 @@ pub const FETCHES_ON: i8 = 1;
 pub const FETCHES_NO_MORE: i8 = 2;
 /// It keeps getting the same records.
 pub const FETCHES_AGAIN: i8 = 3;
-/// It keeps asking, but other partitions fill its responses.
+/// Only 0.4.0 sends this: it keeps asking, but other partitions fill its responses.
 pub const FETCHES_IN_VAIN: i8 = 4;
 /// It has never asked this leader for the partition.
 pub const FETCHES_NEVER: i8 = 5;
-/// Its requests for the topic keep failing on this broker, which need not be the leader.
-pub const FETCHES_REFUSED: i8 = 6;
-/// It has stopped fetching this partition, but still fetches another one of the topic from the same leader.
-#[doc(hidden)]
+/// Only 0.4.0 sends this: it has stopped fetching this partition, but not others.
 pub const FETCHES_OTHERS: i8 = 7;
-/// It keeps asking, but its limit for the partition is below the size of the next batch.
-#[doc(hidden)]
+/// Only 0.4.0 sends this: it keeps asking, but its limit for the partition is below the size of the next batch.
 pub const FETCHES_TOO_LITTLE: i8 = 9;
 
 apis! {

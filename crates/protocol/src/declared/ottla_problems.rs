@@ -65,6 +65,8 @@ messages! {
         evidence: Vec<String> [1+],
         /// The committed offsets that it is about.
         offsets: Vec<OffsetStatus> [1+],
+        /// If it stands for problems that were only counted, their number.
+        unlisted: i64 [1+] tag 0,
     }
 
     /// A broker that has left the cluster because of a disk.

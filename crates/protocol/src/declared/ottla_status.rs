@@ -194,7 +194,7 @@ messages! {
         is_lag_complete: bool [0+],
         /// Whether it has committed no offset, so that it has no lag.
         lacks_offsets: bool [0+],
-        /// Whether its lag has not shrunk for some minutes. If it has members, its age is then included.
+        /// Only 0.4.0 sets this, and nothing reads it.
         is_stuck: bool [0+],
         /// How long the oldest record that it has not read has waited, ms.
         behind_ms: i64 [0+] = -1,
@@ -204,8 +204,7 @@ messages! {
         curve: Vec<f64> [0+],
         /// The first of its members.
         members: Vec<MemberStatus> [0+],
-        /// The partitions that it has read or is assigned, in their order. Unless its members were asked for, only those in
-        /// which it does not get further.
+        /// The partitions that it has read or is assigned, in their order. They are sent with its members.
         offsets: Vec<OffsetStatus> [0+],
     }
 

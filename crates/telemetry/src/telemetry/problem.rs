@@ -144,6 +144,8 @@ pub struct Problem {
     pub evidence: Vec<String>,
     /// The committed offsets that it is about. The page links to their records.
     pub offsets: Vec<OffsetStatus>,
+    /// If it stands for problems that were only counted, their number.
+    pub unlisted: usize,
 }
 
 impl Problem {
@@ -160,7 +162,17 @@ impl Problem {
             principal: None,
             evidence: Vec::new(),
             offsets: Vec::new(),
+            unlisted: 0,
         }
+    }
+
+    /// The problem of a group. `state` continues its name.
+    pub fn of_group(kind: Kind, group: &str, state: &str) -> Self {
+        Self::new(
+            kind,
+            Subject::Group(group.to_owned()),
+            format!("group {} {state}", named(group)),
+        )
     }
 
     pub fn with_detail(self, detail: impl Into<String>) -> Self {
@@ -241,6 +253,7 @@ impl From<Problem> for ListedProblem {
             principal: problem.principal,
             evidence: problem.evidence,
             offsets: problem.offsets,
+            unlisted: i64::try_from(problem.unlisted).unwrap_or(i64::MAX),
         }
     }
 }
@@ -262,6 +275,7 @@ impl From<ListedProblem> for Problem {
             principal: listed.principal,
             evidence: listed.evidence,
             offsets: listed.offsets,
+            unlisted: usize::try_from(listed.unlisted).unwrap_or(0),
         }
     }
 }

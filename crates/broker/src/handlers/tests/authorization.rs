@@ -729,16 +729,6 @@ async fn the_report_for_a_status_page_is_for_brokers() {
 }
 
 #[tokio::test]
-async fn the_problems_of_a_node_are_for_those_who_may_describe_the_cluster() {
-    let request = ottla_protocol::declared::ottla_status::OttlaStatusRequest {
-        node: true,
-        ..Default::default()
-    };
-    let (needs, denied) = ([(Describe, Cluster)], E::ClusterAuthorizationFailed);
-    check(0, request, &needs, denied, |response| response.error_code).await;
-}
-
-#[tokio::test]
 async fn the_state_of_share_groups_is_for_brokers() {
     use ottla_protocol::declared::{
         delete_share_group_state as delete, initialize_share_group_state as initialize,

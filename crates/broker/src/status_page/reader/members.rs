@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use ottla_protocol::declared::ottla_status::GroupStatus;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::describe_groups_response::DescribedGroup;
 use tokio::time::Instant;
@@ -17,19 +16,19 @@ use crate::coordinator::group::sample::GroupView;
 use crate::response_budget::ResponseBudget;
 
 /// A member of a group.
-pub(super) struct Member {
-    pub(super) id: String,
+pub(in crate::status_page) struct Member {
+    pub(in crate::status_page) id: String,
     /// `group.instance.id` of a static member.
-    pub(super) instance: Option<String>,
-    pub(super) client_id: String,
-    pub(super) host: String,
+    pub(in crate::status_page) instance: Option<String>,
+    pub(in crate::status_page) client_id: String,
+    pub(in crate::status_page) host: String,
     /// The assigned partitions by topic.
-    pub(super) partitions: Vec<(String, Vec<i32>)>,
+    pub(in crate::status_page) partitions: Vec<(String, Vec<i32>)>,
 }
 
 impl Reader<'_> {
     /// None if the shard does not answer in time.
-    pub(super) async fn members(&self, group: &GroupView) -> Vec<Member> {
+    pub(in crate::status_page) async fn members(&self, group: &GroupView) -> Vec<Member> {
         let (ids, budget) = (vec![Arc::clone(&group.id)], ResponseBudget::default());
         let request = match GroupType::parse(group.protocol) {
             GroupType::Consumer => GroupRequest::ConsumerGroupDescribe(ids, budget),
@@ -106,16 +105,14 @@ impl Reader<'_> {
     }
 
     /// Describe the classic ones of `groups`. Shards that do not answer in time are left out.
-    pub(in crate::status_page) async fn classic_groups(
+    pub(in crate::status_page) async fn classic_groups<'a>(
         &self,
-        groups: &[&GroupStatus],
+        groups: impl Iterator<Item = &'a GroupView>,
     ) -> Vec<DescribedGroup> {
         let coordinator = self.broker.groups();
-        let classic = groups
-            .iter()
-            .filter(|it| GroupType::parse(&it.protocol) == GroupType::Classic);
+        let classic = groups.filter(|it| GroupType::parse(it.protocol) == GroupType::Classic);
         let by_shard =
-            classic.filter_map(|it| Some((coordinator.shard_of(&it.id)?, Arc::from(&*it.id))));
+            classic.filter_map(|it| Some((coordinator.shard_of(&it.id)?, Arc::clone(&it.id))));
         let deadline = Instant::now() + lag::TIMEOUT;
         let mut described = Vec::new();
         for (shard, ids) in by_shard.grouped() {

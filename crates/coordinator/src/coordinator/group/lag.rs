@@ -26,7 +26,7 @@ pub use self::leaders::{Leaders, Position};
 pub use self::local_lags::Lags;
 use super::coordinator::GroupCoordinator;
 use super::message::{GroupRequest, GroupResponse};
-use super::sample::{GroupView, ShardSample};
+use super::sample::ShardSample;
 use crate::error_code;
 use crate::metadata::image::MetadataImage;
 use crate::partition::Partition;
@@ -44,12 +44,9 @@ pub async fn sample_shards(groups: &GroupCoordinator) -> Vec<Option<ShardSample>
     join_all(shards.map(|shard| sample(groups, shard, deadline))).await
 }
 
-/// The group with this id; `None` if it does not exist or its shard does not respond in time.
-#[deprecated(note = "it samples a whole shard for one group; use `sample_shards`")]
-pub async fn sample_group(groups: &GroupCoordinator, id: &str) -> Option<GroupView> {
-    let shard = groups.shard_of(id)?;
-    let sample = sample(groups, shard, Instant::now() + TIMEOUT).await?;
-    sample.groups.into_iter().find(|group| &*group.id == id)
+/// The groups of one shard; `None` if it does not respond in time.
+pub async fn sample_shard(groups: &GroupCoordinator, shard: usize) -> Option<ShardSample> {
+    sample(groups, shard, Instant::now() + TIMEOUT).await
 }
 
 async fn sample(groups: &GroupCoordinator, shard: usize, deadline: Instant) -> Option<ShardSample> {

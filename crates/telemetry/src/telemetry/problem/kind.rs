@@ -174,7 +174,7 @@ kinds! {
     RequestsSlow "requests_slow" Note false "requests are slow" "";
 
     // Consumer groups.
-    GroupStuck "group_stuck" Warning false "groups do not get past an offset" "";
+    GroupStuck "group_stuck" Warning false "groups do not get past an offset" "Look at the consumer's log.";
     GroupPollsSlowly "group_polls_slowly" Warning false "groups have consumers that poll too slowly"
         "If its log shows that it has exceeded max.poll.interval.ms, raise that, lower max.poll.records, or make the processing faster. Otherwise it leaves after an error, or unsubscribes.";
     GroupRebalancing "group_rebalancing" Warning false "groups keep rebalancing"

@@ -1,4 +1,4 @@
-//! The list of a node's problems. It is made anew for each reader, by [`Collect::find_problems`] of all collectors.
+//! The list of a node's problems. Each reader gets it from [`Collect::find_problems`] of all collectors.
 //!
 //! [`Collect::find_problems`]: crate::telemetry::Collect::find_problems
 
@@ -9,14 +9,16 @@ use std::time::Duration;
 use ottla_protocol::ids::Timestamp;
 
 use super::fact::Diagnosed;
-use super::{Kind, Problem, Subject};
+use super::{Kind, Problem, Severity, Subject};
 use crate::clock::{Clock, SystemClock};
 use crate::lock::lock;
 use crate::telemetry::Page;
 use crate::telemetry::catalogue::PrivateName;
 
-/// Maximum number of problems of one kind in the list of a node. Further ones are only counted.
+/// Maximum number of problems of one kind and severity in the list of a node. Further ones are only counted.
 const PER_KIND: usize = 20;
+/// Maximum number of [`RecentProblems`].
+const MAX_RECENT: usize = 100_000;
 
 /// Who reads a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,8 +27,6 @@ pub enum Purpose {
     Report,
     /// A scrape. It waits for no other node, and also has what the metadata says about the cluster.
     Metric,
-    /// A page or a command of the last release, which judges groups itself.
-    OlderReader,
 }
 
 /// The problems that have been found so far.
@@ -35,8 +35,8 @@ pub struct Problems {
     pub purpose: Purpose,
     pub now: Timestamp,
     pub monotonic: Duration,
-    /// The first problems of each kind, and the number of the others.
-    by_kind: BTreeMap<Kind, (Vec<Diagnosed>, usize)>,
+    /// The first problems of each kind and severity, and the number of the others.
+    by_kind: BTreeMap<(Kind, Severity), (Vec<Diagnosed>, usize)>,
 }
 
 impl Problems {
@@ -50,35 +50,34 @@ impl Problems {
     }
 
     pub fn add(&mut self, problem: Problem) {
-        self.add_with(problem.kind, || problem);
+        self.add_diagnosed(problem.into());
     }
 
-    /// As [`Self::add`], for a kind of which there can be very many. Those that are only counted are not put into words.
-    pub fn add_with(&mut self, kind: Kind, describe: impl FnOnce() -> Problem) {
-        self.push(kind, || describe().into());
+    /// As [`Self::add`], for a kind of which there can be very many. Only those that are listed are copied and completed.
+    pub fn add_with(&mut self, problem: &Problem, complete: impl FnOnce(&mut Problem)) {
+        if let Some(listed) = self.room_for(problem) {
+            let mut problem = problem.clone();
+            complete(&mut problem);
+            listed.push(problem.into());
+        }
     }
 
     /// As [`Self::add`], for a problem that may have a fact.
-    #[doc(hidden)]
     pub fn add_diagnosed(&mut self, diagnosed: Diagnosed) {
-        self.push(diagnosed.problem.kind, || diagnosed);
-    }
-
-    fn push(&mut self, kind: Kind, describe: impl FnOnce() -> Diagnosed) {
-        let (listed, others) = self.by_kind.entry(kind).or_default();
-        if listed.len() < PER_KIND {
-            listed.push(describe());
-        } else {
-            *others += 1;
+        if let Some(listed) = self.room_for(&diagnosed.problem) {
+            listed.push(diagnosed);
         }
     }
 
-    /// Add all problems of another list.
-    pub fn append(&mut self, other: Self) {
-        for (kind, (listed, others)) in other.by_kind {
-            listed.into_iter().for_each(|it| self.add_diagnosed(it));
-            self.by_kind.entry(kind).or_default().1 += others;
-        }
+    /// The list to which a problem belongs. If that is full, the problem is counted instead.
+    fn room_for(&mut self, problem: &Problem) -> Option<&mut Vec<Diagnosed>> {
+        let (listed, others) = self
+            .by_kind
+            .entry((problem.kind, problem.severity))
+            .or_default();
+        let has_room = listed.len() < PER_KIND;
+        *others += usize::from(!has_room);
+        has_room.then_some(listed)
     }
 
     /// Add the limits that are reached, or nearly so, among those that `write` writes to a page of metrics.
@@ -93,10 +92,15 @@ impl Problems {
     /// A disk that is full or offline is not also almost full.
     pub(in crate::telemetry) fn drop_superseded(&mut self) {
         let worse = [Kind::DiskFull, Kind::DirectoryOffline];
-        let worse = worse.iter().filter_map(|kind| self.by_kind.get(kind));
+        let worse = worse
+            .iter()
+            .filter_map(|kind| self.by_kind.get(&(*kind, kind.severity())));
         let worse = worse.flat_map(|(listed, _)| listed);
         let subjects: Vec<_> = worse.map(|it| it.problem.subject.clone()).collect();
-        if let Some((low, _)) = self.by_kind.get_mut(&Kind::DiskLow) {
+        if let Some((low, _)) = self
+            .by_kind
+            .get_mut(&(Kind::DiskLow, Kind::DiskLow.severity()))
+        {
             low.retain(|it| !subjects.contains(&it.problem.subject));
         }
     }
@@ -110,10 +114,15 @@ impl Problems {
     /// As [`Self::into_list`], with the facts.
     pub(in crate::telemetry) fn into_diagnosed(self) -> Vec<Diagnosed> {
         let mut all = Vec::new();
-        for (kind, (listed, others)) in self.by_kind {
+        for ((kind, severity), (listed, others)) in self.by_kind {
             all.extend(listed);
             if others > 0 {
                 let rest = Problem::new(kind, Subject::Node, format!("further {}", kind.summary()));
+                let rest = Problem {
+                    severity,
+                    unlisted: others,
+                    ..rest
+                };
                 all.push(rest.with_detail(format!("{others} are not listed")).into());
             }
         }
@@ -123,21 +132,28 @@ impl Problems {
 
     /// Write `ottla_problems`. A kind without problems has one series with 0.
     pub(in crate::telemetry) fn write(&self, page: &mut Page) {
+        let mut series = BTreeMap::new();
         for kind in Kind::ALL {
-            let (listed, others) =
-                (self.by_kind.get(kind)).map_or((&[][..], 0), |it| (&it.0[..], it.1));
-            let mut series = BTreeMap::new();
-            if listed.is_empty() || others > 0 {
-                series.insert((kind.severity(), ""), others as i64);
+            if !self.by_kind.contains_key(&(*kind, kind.severity())) {
+                series.insert((*kind, kind.severity(), ""), 0);
+            }
+        }
+        for (&(kind, severity), (listed, others)) in &self.by_kind {
+            if listed.is_empty() || *others > 0 {
+                series.insert((kind, severity, ""), *others as i64);
             }
             for Diagnosed { problem, .. } in listed {
-                let labels = (problem.severity, problem.subject.label());
-                *series.entry(labels).or_default() += 1;
+                *series
+                    .entry((kind, severity, problem.subject.label()))
+                    .or_default() += 1;
             }
-            for ((severity, subject), count) in series {
-                let labels = [kind.name(), severity.name(), subject];
-                page.labelled(PrivateName::Problems, &labels, count);
-            }
+        }
+        for ((kind, severity, subject), count) in series {
+            page.labelled(
+                PrivateName::Problems,
+                &[kind.name(), severity.name(), subject],
+                count,
+            );
         }
     }
 }
@@ -150,7 +166,7 @@ impl Extend<Problem> for Problems {
 
 /// Failures that leave no state behind from which a collector could find them. Each stays in the list for a while.
 #[derive(Debug, Default)]
-pub struct RecentProblems(Mutex<Vec<(Problem, Duration)>>);
+pub struct RecentProblems(Mutex<BTreeMap<(Kind, Subject), (Problem, Duration)>>);
 
 impl RecentProblems {
     /// List `problem` for the time `lasts`. It replaces one of the same kind and subject.
@@ -160,18 +176,24 @@ impl RecentProblems {
 
     fn note_at(&self, problem: Problem, lasts: Duration, now: Duration) {
         let mut all = lock(&self.0);
-        all.retain(|(it, until)| {
-            *until > now && (it.kind, &it.subject) != (problem.kind, &problem.subject)
-        });
-        if all.iter().filter(|(it, _)| it.kind == problem.kind).count() < PER_KIND {
-            all.push((problem, now.saturating_add(lasts)));
+        if all.len() >= MAX_RECENT {
+            all.retain(|_, (_, until)| *until > now);
+        }
+        if all.len() < MAX_RECENT {
+            all.insert(
+                (problem.kind, problem.subject.clone()),
+                (problem, now.saturating_add(lasts)),
+            );
         }
     }
 
-    pub(in crate::telemetry) fn at(&self, now: Duration) -> Vec<Problem> {
-        let all = lock(&self.0);
-        let lasting = all.iter().filter(|(_, until)| *until > now);
-        lasting.map(|(problem, _)| problem.clone()).collect()
+    /// Add those that still last.
+    pub(in crate::telemetry) fn find(&self, now: Duration, found: &mut Problems) {
+        let mut all = lock(&self.0);
+        all.retain(|_, (_, until)| *until > now);
+        for (problem, _) in all.values() {
+            found.add_with(problem, |_| {});
+        }
     }
 }
 
@@ -188,15 +210,16 @@ mod tests {
     #[test]
     fn no_kind_pushes_another_out_and_the_metric_counts_all() {
         for seed in seeds(20) {
-            let (mut random, mut found, mut more) = (Random(seed), empty(), empty());
+            let mut random = Random(seed);
+            let mut found = empty();
             let counts = Vec::from_iter(Kind::ALL.iter().map(|it| (*it, random.index(50))));
             for (kind, count) in &counts {
                 for number in 0..*count {
                     let problem = Problem::new(*kind, Subject::Client(number.to_string()), "");
-                    [&mut found, &mut more][random.index(2)].add(problem);
+                    found.add(problem);
                 }
             }
-            found.append(more);
+
             let mut page = Page::new(Duration::ZERO, Timestamp(0), false);
             found.write(&mut page);
             let (text, list) = (page.finish(), found.into_list());
@@ -209,6 +232,36 @@ mod tests {
                 assert!(text.contains(&series), "seed {seed}: {series}{text}");
             }
         }
+    }
+
+    #[test]
+    fn many_notes_stay_notes_and_push_out_no_warning() {
+        let mut found = empty();
+        for number in 0..25 {
+            found.add(
+                Problem::of_group(Kind::GroupStuck, &number.to_string(), "pauses")
+                    .with_severity(Severity::Note),
+            );
+        }
+        found.add(Problem::of_group(Kind::GroupStuck, "last", "is stuck"));
+        let mut page = Page::new(Duration::ZERO, Timestamp(0), false);
+        found.write(&mut page);
+        let text = page.finish();
+        for (severity, count) in [("note", 25), ("warning", 1)] {
+            assert!(
+                text.contains(&format!(
+                    "\"group_stuck\",severity=\"{severity}\",subject=\"\"}} {count}\n"
+                )),
+                "{text}"
+            );
+        }
+        let list = found.into_list();
+        let warnings = list.iter().filter(|it| it.severity == Severity::Warning);
+        assert_eq!(
+            Vec::from_iter(warnings.map(|it| &*it.text)),
+            ["group last is stuck"]
+        );
+        assert_eq!(list.last().unwrap().unlisted, 5);
     }
 
     #[test]
@@ -243,6 +296,11 @@ mod tests {
             let problem = Problem::new(Kind::RetentionFailing, Subject::Topic(topic.into()), "");
             recent.note_at(problem, at(10), at(second));
         }
-        assert_eq!([9, 10, 15].map(|it| recent.at(at(it)).len()), [2, 1, 0]);
+        let listed = [9, 10, 15].map(|second| {
+            let mut found = empty();
+            recent.find(at(second), &mut found);
+            found.into_list().len()
+        });
+        assert_eq!(listed, [2, 1, 0]);
     }
 }

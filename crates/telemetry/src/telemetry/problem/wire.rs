@@ -1,7 +1,4 @@
 //! Problems and their facts in OttlaHealth. Version 2 has fields for the facts.
-//!
-//! Nodes and commands of 0.3.0 know only version 1, and find the facts in the wording. This file alone knows that wording.
-//! It reads it from version 1, and restores it there if a problem is phrased differently today.
 
 use ottla_protocol::declared::ottla_diagnosis::{
     INVALID_CERTIFICATE, OttlaDiagnosisResponse, ProblemFact, REFUSED_LINK,
@@ -9,43 +6,27 @@ use ottla_protocol::declared::ottla_diagnosis::{
 use ottla_protocol::declared::ottla_problems::ListedProblem;
 
 use super::fact::{Diagnosed, Fact, Refused};
-use super::{Kind, Problem, Subject, outsider};
+use super::{Problem, outsider};
 
 /// The first version with facts.
 pub const WITH_FACTS: i16 = 2;
 
-/// The advice that marks [`Fact::InvalidCertificate`] in version 1. It must never change.
-const OLD_ADVICE: &str = "The other nodes reject it, so no new connection between them succeeds. Replace its file: the \
-    node reads it again by itself.";
-/// In version 1, this follows the ends of a refused link. It must never change.
-const OLD_SEPARATOR: &str = " on listener ";
-
 /// The fields `problems` and `facts` of a response in this version.
 pub fn encode(all: Vec<Diagnosed>, version: i16) -> (Vec<ListedProblem>, Option<Vec<ProblemFact>>) {
-    if version < WITH_FACTS {
-        let problems = all.into_iter().map(in_old_wording);
-        return (problems.map(Into::into).collect(), None);
-    }
     let mut problems = Vec::new();
     let mut facts = Vec::new();
     for (index, diagnosed) in (0..).zip(all) {
         problems.push(diagnosed.problem.into());
         facts.extend(diagnosed.fact.map(|fact| encode_fact(index, fact)));
     }
-    (problems, Some(facts))
+    (problems, (version >= WITH_FACTS).then_some(facts))
 }
 
 /// The problems in these fields of a response of any version.
 pub fn decode(problems: Vec<ListedProblem>, facts: Option<Vec<ProblemFact>>) -> Vec<Diagnosed> {
     let problems = problems.into_iter().map(Problem::from);
     let mut all = Vec::from_iter(problems.map(Diagnosed::from));
-    let Some(facts) = facts else {
-        for diagnosed in &mut all {
-            diagnosed.fact = of_old_wording(&diagnosed.problem);
-        }
-        return all;
-    };
-    for sent in facts {
+    for sent in facts.into_iter().flatten() {
         let index = usize::try_from(sent.problem).ok();
         if let Some(diagnosed) = index.and_then(|index| all.get_mut(index))
             && let Some(fact) = decode_fact(sent)
@@ -102,49 +83,10 @@ fn decode_fact(sent: ProblemFact) -> Option<Fact> {
     }
 }
 
-/// The fact that 0.3.0 finds in a problem.
-fn of_old_wording(problem: &Problem) -> Option<Fact> {
-    if problem.advice == OLD_ADVICE {
-        return Some(Fact::InvalidCertificate);
-    }
-    if problem.kind != Kind::ConnectionsRefused || !matches!(problem.subject, Subject::Broker(_)) {
-        return None;
-    }
-    let (ends, listener) = problem.text.split_once(OLD_SEPARATOR)?;
-    Some(Fact::Refused(Refused {
-        nodes: ends
-            .split(' ')
-            .filter_map(|word| word.parse().ok())
-            .collect(),
-        is_to_broker: ends.split(' ').any(|word| word == "broker"),
-        listener: listener.to_owned(),
-    }))
-}
-
-/// The problem in words in which 0.3.0 finds its fact.
-fn in_old_wording(Diagnosed { mut problem, fact }: Diagnosed) -> Problem {
-    if of_old_wording(&problem) == fact {
-        return problem;
-    }
-    match fact {
-        Some(Fact::InvalidCertificate) => OLD_ADVICE.clone_into(&mut problem.advice),
-        Some(Fact::Refused(link)) => {
-            let role = if link.is_to_broker { "broker" } else { "node" };
-            let ends =
-                Vec::from_iter(link.nodes.iter().map(|id| format!("{role} {id}"))).join(" and ");
-            problem.text = format!(
-                "connections of {ends} are refused{OLD_SEPARATOR}{}",
-                link.listener
-            );
-        }
-        None => {}
-    }
-    problem
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::telemetry::problem::{Kind, Subject};
 
     fn refused(text: &str, nodes: &[i32], is_to_broker: bool) -> Diagnosed {
         Diagnosed {
@@ -173,32 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sentences_of_the_last_release_are_understood_and_sent_unchanged() {
-        let all = [
-            refused(
-                "node 3 cannot log in to broker 1 on listener INNER",
-                &[3, 1],
-                true,
-            ),
-            refused(
-                "controller 1 refuses the certificate of node 3 on listener INNER",
-                &[1, 3],
-                false,
-            ),
-            refused(
-                "broker 3 denies the requests of the node at 10.0.0.3 on listener INNER",
-                &[3],
-                true,
-            ),
-            invalid(
-                "The other nodes reject it, so no new connection between them succeeds. Replace its file: the node reads it again by itself.",
-            ),
-        ];
-        assert_eq!(sent(&all, 1), all);
-    }
-
-    #[test]
-    fn facts_survive_any_rewording_in_both_versions() {
+    fn facts_do_not_depend_on_the_wording() {
         let all = [
             Problem::new(Kind::DiskFull, Subject::Node, "the disk is full").into(),
             refused("authentication has failed 7 times", &[3, 1], true),
@@ -206,13 +123,11 @@ mod tests {
             invalid("Renew it."),
         ];
         assert_eq!(sent(&all, WITH_FACTS), all);
-        let facts = |all: &[Diagnosed]| Vec::from_iter(all.iter().map(|it| it.fact.clone()));
-        assert_eq!(facts(&sent(&all, 1)), facts(&all));
     }
 
     #[test]
-    fn version_2_ignores_the_wording_and_facts_that_it_cannot_place() {
-        let (problems, _) = encode(vec![invalid(OLD_ADVICE)], WITH_FACTS);
+    fn facts_that_cannot_be_placed_are_ignored() {
+        let (problems, _) = encode(vec![invalid("Renew it.")], WITH_FACTS);
         let facts = [(0, 99), (-1, REFUSED_LINK), (1, REFUSED_LINK)].map(|(problem, fact_type)| {
             ProblemFact {
                 problem,

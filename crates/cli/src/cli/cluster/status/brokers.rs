@@ -5,20 +5,15 @@ use std::time::Duration;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_diagnosis::{OttlaDiagnosisRequest, OttlaDiagnosisResponse};
-use ottla_protocol::declared::ottla_health::OttlaHealthRequest;
 use ottla_protocol::declared::ottla_problems::OttlaProblemsRequest;
-use ottla_protocol::declared::ottla_status::OttlaStatusRequest;
 use ottla_protocol::messages::{BrokerId, MetadataResponse};
-use ottla_storage::TailKind;
 use tokio::time::{Instant, timeout};
 
 use crate::cli::cluster::layout;
-use crate::cli::configs::{self, TOPIC};
 use crate::cli::log_dirs;
 use crate::client::{Client, ClientError, Connection, PATIENCE, check};
-use crate::cluster_health::{KeptTails, Standing, offline_directory, older_nodes};
+use crate::cluster_health::{Standing, offline_directory};
 use crate::config::Endpoint;
-use crate::partition::kept_tail::LISTING;
 use crate::telemetry::problem::fact::Diagnosed;
 use crate::telemetry::problem::{Kind, Problem, Subject, wire};
 
@@ -41,7 +36,7 @@ pub(super) struct Report {
     pub(super) bytes: Option<u64>,
     /// The problems that it lists.
     pub(super) listed: Vec<Diagnosed>,
-    /// Those that were put together for a release without such a list.
+    /// Those that were found from outside.
     pub(super) problems: Vec<Problem>,
     /// What other brokers have told it about their disks.
     pub(super) absent: Vec<(i32, String)>,
@@ -161,7 +156,6 @@ impl Report {
             Err(ClientError::Unsupported { .. }) => {
                 let offline = dirs.iter().filter(|dir| dir.error_code != 0);
                 (self.problems).extend(offline.map(|dir| offline_directory(&dir.log_dir)));
-                self.add_sentences(connection, id).await;
                 Ok(())
             }
             listed => listed,
@@ -193,71 +187,6 @@ impl Report {
             );
             (self.standing, self.bytes) = (Standing::Misdirected(reason), None);
         }
-        Ok(())
-    }
-
-    /// An older release has its problems in three places. Apache Kafka has none of them.
-    async fn add_sentences(&mut self, connection: &Connection, id: i32) {
-        if connection.version::<OttlaStatusRequest>(0).is_ok() {
-            self.versions.insert(id, crate::version::OLDER.to_owned());
-        }
-        let outcomes = [
-            ("truncations", self.add_kept_tails(connection).await),
-            ("disk space", self.add_status(connection).await),
-            ("replicas", self.add_health(connection).await),
-        ];
-        for (what, outcome) in outcomes {
-            match outcome {
-                Ok(()) | Err(ClientError::Unsupported { .. }) => {}
-                Err(error) => self
-                    .unchecked
-                    .push(format!("{what} of broker {id}: {error}")),
-            }
-        }
-    }
-
-    async fn add_kept_tails(&mut self, connection: &Connection) -> Result<(), ClientError> {
-        let listed = configs::describe(connection, TOPIC, &[LISTING.to_owned()], &[]).await?;
-        let entries = listed.iter().flat_map(|result| &result.configs);
-        let tails = entries.filter_map(|entry| {
-            let mut kinds = [TailKind::Committed, TailKind::Doubtful].into_iter();
-            let kind = kinds.find(|kind| entry.value.as_deref() == Some(kind.suffix().as_str()))?;
-            Some((entry.name.to_string(), kind))
-        });
-        let tails = KeptTails::of(&tails.collect::<Vec<_>>());
-        self.problems.extend(tails.iter().map(KeptTails::problem));
-        Ok(())
-    }
-
-    async fn add_status(&mut self, connection: &Connection) -> Result<(), ClientError> {
-        let request = OttlaStatusRequest {
-            node: true,
-            ..OttlaStatusRequest::default()
-        };
-        let node = connection.send(&request, 0, REPORT_LIMIT)?.await?.node;
-        let sent = node.unwrap_or_default().problems;
-        self.problems
-            .extend(sent.iter().map(older_nodes::of_sentences));
-        Ok(())
-    }
-
-    /// Most of this is in the answer to OttlaStatus as well.
-    async fn add_health(&mut self, connection: &Connection) -> Result<(), ClientError> {
-        let request = OttlaHealthRequest::default();
-        let health = connection.send(&request, 0, REPORT_LIMIT)?.await?;
-        check(health.error_code, None, "the state of the replicas")?;
-        let warnings = health.warnings.iter();
-        let warnings =
-            warnings.map(|text| Problem::new(Kind::DoubtfulSetting, Subject::Node, text));
-        let faults = health
-            .problems
-            .iter()
-            .map(|text| older_nodes::of_replicas(text));
-        for problem in faults.chain(warnings) {
-            older_nodes::add_unless_known(&mut self.problems, problem);
-        }
-        let absent = health.slow_brokers.into_iter();
-        self.absent = absent.map(|it| (it.broker_id.0, it.problem)).collect();
         Ok(())
     }
 }
