@@ -351,7 +351,7 @@ def a_topic_on_three_nodes_takes_only_its_own_schemas(context: Context) -> None:
 
     def is_reported() -> bool:
         assert reason in ottla(nodes[0], "produce", "orders", "--json", "-p", 1, stdin=with_id(foreign), code=1)
-        return reason in ottla(nodes[2], "cluster", "status")
+        return reason in ottla(nodes[2], "cluster", "status", "--verbose")
     assert_eventually(is_reported, "the status names the id and the subject", 40, pause_s=1)
     assert len(ottla(nodes[1], "consume", "orders", "--json").splitlines()) == 10
 

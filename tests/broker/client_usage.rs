@@ -183,7 +183,7 @@ async fn page_and_commands_name_cause_and_culprit_in_a_cluster() {
         tokio::time::sleep_until(next_round).await;
     }
 
-    let (status, page) = (run("cluster status"), nodes[1].get("/"));
+    let (status, page) = (run("cluster status --verbose"), nodes[1].get("/"));
     for text in [&status, &page] {
         for warning in warnings {
             assert_eq!(text.matches(warning).count(), 1, "{warning}: {text}");
@@ -248,7 +248,7 @@ async fn page_and_commands_name_cause_and_culprit_in_a_cluster() {
 
     run("topic create ordres");
     eventually(|| {
-        let status = nodes[0].ask("cluster status", "")?;
+        let status = nodes[0].ask("cluster status --verbose", "")?;
         (!status.contains("mailer")).then_some(()).ok_or(status)
     });
 }

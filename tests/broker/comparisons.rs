@@ -8,7 +8,7 @@ const OTTLA: &str = env!("CARGO_BIN_EXE_ottla-under-test");
 /// Wait until the command and the page both have all `lines`, and none of the `absent` words.
 fn shows(node: &Node, lines: &[&str], absent: &[&str]) {
     eventually(|| {
-        for view in [node.ask("cluster status", "")?, node.get("/")] {
+        for view in [node.ask("cluster status --verbose", "")?, node.get("/")] {
             let lower = view.to_lowercase();
             let count = |text: &&str| lower.matches(&text.to_lowercase()).count();
             if lines.iter().any(|it| count(it) != 1) || absent.iter().any(|it| count(it) > 0) {

@@ -108,7 +108,7 @@ async fn without_file_descriptors_only_new_connections_are_closed() {
         assert_eq!(produced.error_code, 0);
     }
     drop(open);
-    let status = eventually(|| match broker.ask("cluster status", "") {
+    let status = eventually(|| match broker.ask("cluster status --verbose", "") {
         Err(text) if text.contains("is unhealthy") => Ok(text),
         other => Err(format!("{other:?}")),
     });
@@ -125,7 +125,7 @@ async fn a_malformed_first_request_is_reported_with_its_api_and_its_client() {
         .send_raw(b"\0\0\0\x0f\0\x0a\0\0\0\0\0\x01\0\x03app\xff\xff")
         .await;
     assert_eq!(client.receive_raw().await, None);
-    let status = broker.ask("cluster status", "").unwrap();
+    let status = broker.ask("cluster status --verbose", "").unwrap();
     let expected = "client app have failed recently: its FindCoordinator request of version 0";
     assert!(status.contains(expected), "{status}");
 }

@@ -50,7 +50,7 @@ fn the_commands_need_force_also_through_a_controller_listener() {
         );
         node.ask(&format!("{line} --force"), "").expect(line);
         eventually(|| {
-            let status = node.ask("cluster status", "")?;
+            let status = node.ask("cluster status --verbose", "")?;
             status.contains(warning).then_some(()).ok_or(status)
         });
     }

@@ -100,7 +100,7 @@ async fn the_status_names_a_cordon_that_keeps_groups_from_their_topic() {
         if kind == IN_CLUSTER {
             let cordoned = |status: &String| status.contains("cordoned");
             eventually(|| {
-                node.ask("cluster status", "")
+                node.ask("cluster status --verbose", "")
                     .ok()
                     .filter(cordoned)
                     .ok_or(node.log())

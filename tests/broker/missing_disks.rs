@@ -54,7 +54,7 @@ fn has(node: &Node, topic: &str, partition: usize, values: &str) {
 /// Wait until the status has these words, and the exit code for a cluster that `is_healthy` or not.
 fn status_says(node: &Node, is_healthy: bool, words: &str) -> String {
     eventually(|| {
-        let outcome = node.ask("cluster status", "");
+        let outcome = node.ask("cluster status --verbose", "");
         let has_verdict = outcome.is_ok() == is_healthy;
         let (Ok(status) | Err(status)) = outcome;
         let is_expected = has_verdict && status.contains(words);
@@ -131,7 +131,7 @@ fn a_disk_that_returns_after_it_was_given_up_is_kept_and_listed() {
     status_says(&node, true, stray);
     fs::remove_dir_all(second.join(stray)).unwrap();
     eventually(|| {
-        let status = node.ask("cluster status", "")?;
+        let status = node.ask("cluster status --verbose", "")?;
         (!status.contains("stray")).then_some(()).ok_or(status)
     });
 }

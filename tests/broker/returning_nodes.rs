@@ -83,7 +83,7 @@ fn reads(node: &Node, numbers: Range<usize>) {
 
 /// What `cluster status` prints; an error unless all replicas are in sync.
 fn is_settled(node: &Node) -> Result<String, String> {
-    let (Ok(status) | Err(status)) = node.ask("cluster status", "");
+    let (Ok(status) | Err(status)) = node.ask("cluster status --verbose", "");
     let mut problems = status.lines().filter(|line| line.starts_with("problem"));
     let is_settled = status.contains("healthy") && problems.all(|it| it.contains("removed"));
     is_settled.then(|| status.clone()).ok_or(status)
@@ -218,7 +218,7 @@ fn the_survivor_of_a_lost_majority_serves_its_records_alone() {
     nodes[0].start();
     nodes[0].says("unfenced");
     eventually(|| {
-        let (Ok(status) | Err(status)) = nodes[0].ask("cluster status", "");
+        let (Ok(status) | Err(status)) = nodes[0].ask("cluster status --verbose", "");
         let has_leaders = status.contains("topic t has") && !status.contains("no leader");
         has_leaders.then_some(()).ok_or(status)
     });
@@ -265,7 +265,7 @@ fn a_follower_keeps_the_committed_records_that_an_unclean_leader_lacks() {
         let removed = paths.filter(|path| path.extension().is_some_and(|it| it == "removed"));
         removed.for_each(|path| fs::remove_file(path).unwrap());
     }
-    eventually(|| nodes[1].ask("cluster status", ""));
+    eventually(|| nodes[1].ask("cluster status --verbose", ""));
 }
 
 #[test]

@@ -27,7 +27,7 @@ const OTTLA: &str = env!("CARGO_BIN_EXE_ottla-under-test");
 /// Waits until the status has all these words, and returns it. Groups are evaluated only every few seconds.
 fn shows(broker: &Node, words: &[&str]) -> String {
     eventually(|| {
-        let status = broker.ask("cluster status", "")?;
+        let status = broker.ask("cluster status --verbose", "")?;
         if words.iter().all(|it| status.contains(it)) {
             Ok(status)
         } else {
@@ -77,7 +77,7 @@ async fn the_offsets_topic_is_deleted_only_by_force_and_then_reported() {
     let refused = operator.call(5, &request).await.responses[0].error_code;
     assert_eq!(refused, ResponseError::PolicyViolation.code());
     operator.named("ottla-force").call(5, &request).await;
-    let status = broker.ask("cluster status", "").unwrap();
+    let status = broker.ask("cluster status --verbose", "").unwrap();
     assert!(
         status.contains("client ottla-force has deleted the internal topic __consumer_offsets"),
         "{status}"
@@ -175,7 +175,7 @@ async fn a_stuck_group_is_explained_by_the_fetches_of_its_consumer() {
         members[2].1.call(12, &from(0)).await;
         members[3].1.call(12, &from(2)).await;
         tokio::time::sleep(Duration::from_secs(2)).await;
-        status = broker.ask("cluster status", "").unwrap();
+        status = broker.ask("cluster status --verbose", "").unwrap();
         assert!(!status.contains("reading"), "{status}");
         if expected.iter().all(|it| status.contains(it)) {
             return;
@@ -202,7 +202,7 @@ async fn a_producer_that_only_aborts_is_named_until_it_commits() {
             assert_eq!(producer.end(commits).await, 0);
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
-        status = broker.ask("cluster status", "").unwrap();
+        status = broker.ask("cluster status --verbose", "").unwrap();
         assert!(!status.contains("picky"), "{status}");
         if status.contains("broken") {
             break;
@@ -214,7 +214,12 @@ async fn a_producer_that_only_aborts_is_named_until_it_commits() {
     );
     producers[0].write("t", 0, &["x"]).await;
     assert_eq!(producers[0].end(true).await, 0);
-    assert!(!broker.ask("cluster status", "").unwrap().contains("broken"));
+    assert!(
+        !broker
+            .ask("cluster status --verbose", "")
+            .unwrap()
+            .contains("broken")
+    );
 }
 
 #[tokio::test]
@@ -229,7 +234,7 @@ async fn a_producer_that_keeps_crashing_in_its_first_transaction_is_named() {
         let mut producer = TransactionalProducer::begin(client, "id", Version::V2, 60_000).await;
         assert_eq!(producer.write("t", 0, &["x"]).await.0, 0);
         tokio::time::sleep(Duration::from_secs(1)).await;
-        status = broker.ask("cluster status", "").unwrap();
+        status = broker.ask("cluster status --verbose", "").unwrap();
         if status.contains("keep being aborted by client crashing") {
             return;
         }
@@ -258,7 +263,7 @@ async fn a_producer_is_said_to_be_replaced_only_if_another_one_was_initialized()
             assert_ne!(producer.end(true).await, 0);
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
-        status = broker.ask("cluster status", "").unwrap();
+        status = broker.ask("cluster status --verbose", "").unwrap();
         if expected.iter().all(|it| status.contains(it)) {
             return;
         }
@@ -282,7 +287,7 @@ async fn records_that_expire_at_once_are_noted() {
         client.produce(topic, 0, records::batch(&["x"])).await;
     }
     let status = eventually(|| {
-        let status = broker.ask("cluster status", "")?;
+        let status = broker.ask("cluster status --verbose", "")?;
         if status.contains("topic lost right after they were written: its retention.ms was 1") {
             Ok(status)
         } else {
@@ -306,7 +311,7 @@ async fn a_group_that_lacks_a_partition_is_noted() {
     for _ in 0..60 {
         producer.produce("t", 0, records::batch(&["x"])).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
-        status = broker.ask("cluster status", "").unwrap();
+        status = broker.ask("cluster status --verbose", "").unwrap();
         if status.contains("note: group g has no consumer for partitions 1 of topic t") {
             return;
         }
@@ -326,7 +331,7 @@ async fn a_cleanup_policy_that_alter_configs_has_dropped_is_named_until_it_is_ba
         .with_resource_name("t".into());
     let request = AlterConfigsRequest::default().with_resources(vec![resource]);
     let is_named = || {
-        let status = broker.ask("cluster status", "").unwrap();
+        let status = broker.ask("cluster status --verbose", "").unwrap();
         status.contains("client tool has removed cleanup.policy=compact from topic t")
     };
     client
@@ -363,7 +368,7 @@ async fn a_member_that_keeps_committing_another_topic_is_named() {
     for _ in 0..60 {
         client.call(8, &request).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
-        status = broker.ask("cluster status", "").unwrap();
+        status = broker.ask("cluster status --verbose", "").unwrap();
         if status.contains("group g keeps committing offsets of a topic that it does not read") {
             assert!(status.contains("client confused"), "{status}");
             return;
@@ -377,7 +382,7 @@ fn a_misspelled_key_is_noted_but_a_stray_line_is_not_shown() {
     let dir = tempfile::tempdir().unwrap();
     let settings = ["log.retention.hour=1", "hunter2=x"];
     let broker = Node::on(OTTLA, dir.path()).with(&settings).started();
-    let status = broker.ask("cluster status", "").unwrap();
+    let status = broker.ask("cluster status --verbose", "").unwrap();
     assert!(
         status
             .contains("log.retention.hour looks like a mistake: did you mean log.retention.hours?")
@@ -397,7 +402,7 @@ async fn a_refusal_quotes_the_last_change_of_its_topic() {
         .await;
     let mut producer = Client::connect(broker.addr()).await.named("shop");
     producer.produce("t", 0, records::batch(&["x"])).await;
-    let status = broker.ask("cluster status", "").unwrap();
+    let status = broker.ask("cluster status --verbose", "").unwrap();
     let change = status.lines().find(|it| it.contains("may be related"));
     assert!(
         change.is_some_and(|it| it.contains("operator") && it.contains("max.message.bytes")),
@@ -419,7 +424,7 @@ async fn a_scram_password_that_is_not_hashed_is_named_until_it_is_replaced() {
             .with_salted_password(vec![7; length.into()].into());
         let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
         assert_eq!(client.call(0, &request).await.results[0].error_code, 0);
-        let status = broker.ask("cluster status", "").unwrap();
+        let status = broker.ask("cluster status --verbose", "").unwrap();
         assert_eq!(
             status.contains("client provisioner has stored"),
             is_named,
@@ -439,7 +444,7 @@ async fn the_instance_that_shuts_a_streams_application_down_is_named() {
         ..Default::default()
     };
     client.call(0, &request).await;
-    let status = broker.ask("cluster status", "").unwrap();
+    let status = broker.ask("cluster status --verbose", "").unwrap();
     assert!(status.contains("billing-2 has shut down"), "{status}");
 }
 
@@ -452,7 +457,7 @@ async fn a_transaction_that_nobody_ends_is_noted_after_its_timeout() {
     let mut producer = TransactionalProducer::begin(client, "job-7", Version::V2, 2_000).await;
     assert_eq!(producer.write("t", 0, &["x"]).await.0, 0);
     eventually(|| {
-        let status = broker.ask("cluster status", "").unwrap();
+        let status = broker.ask("cluster status --verbose", "").unwrap();
         let note = "transactional id job-7 (client sink at 127.0.0.1) has timed out recently";
         status.contains(note).then_some(()).ok_or(status)
     });
@@ -476,7 +481,7 @@ async fn a_producer_that_keeps_raising_its_epoch_within_a_transaction_is_named()
             .with_producer_epoch(producer.epoch);
         producer.client.call(4, &bump).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
-        status = broker.ask("cluster status", "").unwrap();
+        status = broker.ask("cluster status --verbose", "").unwrap();
         if status
             .contains("by client payer: it asks for a new epoch in the middle of a transaction")
         {
@@ -554,7 +559,7 @@ async fn a_client_that_declines_auto_creation_is_told_so() {
         .named("reader")
         .call(9, &request)
         .await;
-    let status = broker.ask("cluster status", "").unwrap();
+    let status = broker.ask("cluster status --verbose", "").unwrap();
     assert!(
         status.contains("the client does not ask to auto-create it"),
         "{status}"
@@ -570,7 +575,7 @@ async fn a_refused_timestamp_is_quoted_with_its_limits() {
         .create_topic("t", 1, &[("message.timestamp.before.max.ms", "1000")])
         .await;
     client.produce("t", 0, records::at(&[(1234, "old")])).await;
-    let status = broker.ask("cluster status", "").unwrap();
+    let status = broker.ask("cluster status --verbose", "").unwrap();
     assert!(
         status.contains("Timestamp 1234 is out of range. The timestamp should be within ["),
         "{status}"
@@ -589,7 +594,7 @@ async fn a_new_epoch_that_keeps_its_old_sequence_numbers_is_named() {
             .await;
     }
     eventually(|| {
-        let status = broker.ask("cluster status", "").unwrap();
+        let status = broker.ask("cluster status --verbose", "").unwrap();
         let is_named = status.contains("producer 7 begins its epoch 1 at sequence 1 instead of 0");
         is_named.then_some(()).ok_or(status)
     });

@@ -25,7 +25,7 @@ fn a_broker_that_needs_siblings_starts_only_with_data_and_then_warns() {
     node.start();
     node.ready();
     node.says("this broker runs alone");
-    let status = node.ask("cluster status", "").unwrap();
+    let status = node.ask("cluster status --verbose", "").unwrap();
     assert!(status.contains("broker 2: it runs alone"), "{status}");
     eventually(|| match node.get("/") {
         page if page.contains("it runs alone") => Ok(()),

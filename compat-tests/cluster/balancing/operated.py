@@ -58,7 +58,7 @@ class Operated:
     def wait_for_status(self, wanted: str) -> str:
         printed = ""
         for _ in retrying(PATIENCE_S, 0.5):
-            if wanted in (printed := self.attempt("cluster status").stdout):
+            if wanted in (printed := self.attempt("cluster status --verbose").stdout):
                 return printed
         raise TooLate(f"the status does not say {wanted!r}:\n{printed}")
 

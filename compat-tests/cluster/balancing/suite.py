@@ -128,7 +128,7 @@ def the_controller_relieves_a_full_disk_once_unless_it_is_paused(context: Contex
     wait_until(lambda: cluster.fill(1) <= 0.7, "a relieved disk", PATIENCE_S, pause_s=0.5)
     for _ in retrying(25, 2):
         assert cluster.megabytes(1) == [256]
-    assert "is more than 75 % full" in cluster.run("cluster events") and "relieve" not in cluster.run("cluster status")
+    assert "is more than 75 % full" in cluster.run("cluster events") and "relieve" not in cluster.run("cluster status --verbose")
 
 
 @FULL.case

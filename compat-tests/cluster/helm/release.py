@@ -182,7 +182,7 @@ class Release:
     def wait_until_healthy(self, pod: str) -> str:
         """The command of the manual, which is given neither an address nor a login. Returns its output."""
         wait_until(lambda: self.attempt("exec", pod, "--", "ottla", "cluster", "status").returncode == 0, "a healthy cluster", PATIENCE_S, pause_s=1)
-        return self.execute(pod, "ottla", "cluster", "status")
+        return self.execute(pod, "ottla", "cluster", "status", "--verbose")
 
     def inside(self) -> Client:
         return Client(self.world, f"{self.service}:9092")

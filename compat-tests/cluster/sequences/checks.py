@@ -129,7 +129,7 @@ class Checks:
 
     def await_health(self) -> None:
         def complaints() -> str:
-            done = self.nodes.command("cluster status")
+            done = self.nodes.command("cluster status --verbose")
             return f"exit code {done.returncode}\n{done.stdout}{done.stderr}" if done.returncode else ""
         self.require("the status is not healthy", complaints, 2 * self.bound_s)
 

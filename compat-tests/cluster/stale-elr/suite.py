@@ -67,7 +67,7 @@ def start(node: int) -> None:
 def status_with(text: str) -> str:
     """The status, once it fails with this text."""
     def find() -> str:
-        done = ottla("cluster", "status")
+        done = ottla("cluster", "status", "--verbose")
         return " ".join(done.stdout.split()) if done.returncode == 1 else ""
     wait_until(lambda: text in find(), f"a status with {text!r}", PATIENCE_S, pause_s=0.5)
     return find()

@@ -40,7 +40,7 @@ node_says() {
 }
 
 has_broker() {
-    until ottla cluster status | grep -q "^$1 .* running "; do sleep 0.1; done
+    until ottla cluster status --verbose | grep -q "^$1 .* running "; do sleep 0.1; done
 }
 
 # The cluster of the previous section ends. A group has read from the single node, so there is an internal topic.

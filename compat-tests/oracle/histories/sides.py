@@ -243,7 +243,7 @@ class OttlaSide(Side):
         """After a scrub: the reports of damage or loss in the logs, and what `ottla cluster status` says if it is not content."""
         self.scrub()
         for _ in retrying(PATIENCE_S / 3, 0.5):
-            if (status := self.ask("cluster", "status")).returncode == 0:
+            if (status := self.ask("cluster", "status", "--verbose")).returncode == 0:
                 break
         logged = [line for node in self.nodes.values() for line in node.log.read_text(errors="replace").splitlines() if ALARM.search(line)]
         return logged + self.failed_commands + ([f"cluster status: {status.stdout}{status.stderr}"] if status.returncode else [])

@@ -220,7 +220,7 @@ def fourth_broker_in_and_first_out(context: Context) -> None:
 
     interrupt(operator, "cluster rebalance --execute --throttle 10kB")
     wait_until(lambda: len(throttles(operator)) > len(foreign), "throttles", PATIENCE_S, pause_s=PAUSE_S)
-    assert " moving" in operator.run("cluster status")
+    assert " moving" in operator.run("cluster status --verbose")
     operator.run("cluster rebalance --cancel")
     wait_until(lambda: throttles(operator) == foreign, "end of the throttles after --cancel", PATIENCE_S, pause_s=PAUSE_S)
     wait_until(lambda: all(len(one["replicas"]) <= 3 for one in placed()), "end of the moves", PATIENCE_S, pause_s=PAUSE_S)
@@ -243,12 +243,12 @@ def fourth_broker_in_and_first_out(context: Context) -> None:
     wait_until(lambda: "broker 1 is not running" in "".join(operator.status()["problems"]), "fenced broker", PATIENCE_S, pause_s=PAUSE_S)
     operator.run("cluster unregister 1")
     wait_for_health([2, 3, 4])
-    context.note(operator.run("cluster status"))
+    context.note(operator.run("cluster status --verbose"))
     assert operator.records("orders") == records
 
     brokers[4].kill()
     wait_until(lambda: "not in sync" in "".join(operator.status()["problems"]), "replicas that are not in sync", PATIENCE_S, pause_s=PAUSE_S)
-    assert "broker 4 is not running" in operator.run("cluster status", code=1)
+    assert "broker 4 is not running" in operator.run("cluster status --verbose", code=1)
     assert "is not running: start it" in operator.run("cluster rebalance --execute", code=1)
     for topic in ("orders", "small"):
         operator.run(f"topic alter {topic} --replication-factor 2")
@@ -260,6 +260,6 @@ def fourth_broker_in_and_first_out(context: Context) -> None:
                "second replicas", PATIENCE_S, pause_s=PAUSE_S)
     assert operator.records("orders") == records
     cluster.controllers[0].kill()
-    assert "no controller is active" in operator.run("cluster status", code=1)
+    assert "no controller is active" in operator.run("cluster status --verbose", code=1)
     for node in (2, 3):
         brokers[node].kill()

@@ -22,6 +22,7 @@ pub use self::state::{
     BrokerState, ClusterState, DefaultReplicas, KeptTails, PartitionState, Standing, TopicState,
     offline_directory, replica_counts,
 };
+use crate::telemetry::events::words::counted;
 pub use crate::telemetry::problem::Severity;
 use crate::telemetry::problem::fact::Fact;
 use crate::telemetry::problem::{Kind, Problem, Subject, outsider};
@@ -198,6 +199,17 @@ pub fn assess(cluster: &ClusterState) -> Vec<Finding> {
         add(Kind::ThrottlesLeft, text.to_owned());
     }
     findings
+}
+
+/// How many of the findings are shown only on request, in words.
+pub fn count_quiet(findings: &[Finding]) -> Option<String> {
+    let notes = findings
+        .iter()
+        .filter(|it| it.problem.severity == Severity::Note);
+    let count = notes.fold(0_usize, |sum, it| {
+        sum.saturating_add(it.problem.unlisted.max(1))
+    });
+    (count > 0).then(|| counted(count, "note"))
 }
 
 fn of_moves(cluster: &ClusterState) -> Option<Finding> {

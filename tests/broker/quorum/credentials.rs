@@ -11,7 +11,9 @@ use super::{OTTLA, create, has, healthy, start, write};
 /// Wait until the command and the page of `node` both have all these words. Returns what the command prints.
 pub(super) fn shows(node: &Node, words: &[&str]) -> String {
     eventually(|| {
-        let printed = node.ask("cluster status", "").unwrap_or_else(|it| it);
+        let printed = node
+            .ask("cluster status --verbose", "")
+            .unwrap_or_else(|it| it);
         for text in [&printed, &node.get("/")] {
             if !words.iter().all(|it| text.contains(it)) {
                 return Err(text.clone());
@@ -66,7 +68,7 @@ fn a_certificate_waits_until_the_other_nodes_trust_its_ca() {
     put("trusted", 3, &both);
     eventually(|| {
         nodes.iter().for_each(|node| node.signal("HUP"));
-        let printed = nodes[2].ask("cluster status", "")?;
+        let printed = nodes[2].ask("cluster status --verbose", "")?;
         (!printed.contains("certificate"))
             .then_some(())
             .ok_or(printed)
@@ -160,7 +162,7 @@ fn a_mirror_keeps_its_settings_while_their_file_is_broken() {
     shows(&mirror, &["old.properties stay in use"]);
     fs::write(&file, &settings).unwrap();
     eventually(|| {
-        let printed = mirror.ask("cluster status", "")?;
+        let printed = mirror.ask("cluster status --verbose", "")?;
         (!printed.contains("old.properties"))
             .then_some(())
             .ok_or(printed)

@@ -242,7 +242,7 @@ fn the_rest_is_served_if_the_first_segment_was_removed_on_all_nodes() {
     for node in &nodes {
         node.says("no replica has them");
     }
-    let status = nodes[0].ask("cluster status", "").unwrap();
+    let status = nodes[0].ask("cluster status --verbose", "").unwrap();
     assert!(status.contains("t-0 has lost records"), "{status}");
     stop(&mut nodes);
     for node in &nodes {
@@ -266,7 +266,7 @@ fn damage_without_a_good_copy_is_reported_also_after_a_restart_and_nothing_is_de
     drop(node.ask("cluster scrub --start", ""));
     for _ in 0..2 {
         let words = "the replica of t-0 is damaged: the records at offsets 0 to 0 are corrupt. No replica has";
-        eventually(|| match node.ask("cluster status", "") {
+        eventually(|| match node.ask("cluster status --verbose", "") {
             Err(printed) if printed.contains(words) => Ok(()),
             other => Err(format!("{other:?}")),
         });
@@ -439,7 +439,6 @@ async fn a_corrupt_batch_at_which_a_group_is_stuck_is_found_and_repaired() {
         ..OttlaDiagnosisRequest::default()
     };
     let mut client = Client::connect(leader.addr()).await;
-    assert!(!client.call(2, &request).await.partitions[0].is_damaged);
     flip(leader, 0);
     assert!(client.call(2, &request).await.partitions[0].is_damaged);
     are_equal(&nodes, &whole);

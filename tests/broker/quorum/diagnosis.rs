@@ -72,7 +72,7 @@ async fn a_follower_that_holds_up_writes_is_named_although_it_stays_in_the_isr()
             nodes[follower].signal("CONT");
         };
         tokio::join!(produce(&mut client), resume);
-        status = (nodes[leader].ask("cluster status", "")).unwrap_or_else(|it| it);
+        status = (nodes[leader].ask("cluster status --verbose", "")).unwrap_or_else(|it| it);
         if status.contains("the Produce requests of client shop for topic t are slow") {
             let culprit = format!("broker {} needs", follower + 1);
             assert!(status.contains(&culprit), "{status}");
@@ -99,7 +99,9 @@ fn a_listener_that_a_rolling_restart_has_removed_is_noted() {
     }
     start(&mut nodes);
     for node in &mut nodes {
-        let status = node.ask("cluster status", "").unwrap_or_else(|it| it);
+        let status = node
+            .ask("cluster status --verbose", "")
+            .unwrap_or_else(|it| it);
         assert!(!status.contains("removed from all brokers"), "{status}");
         node.stop();
         node.set(&listeners(node));

@@ -138,7 +138,7 @@ async fn a_hanging_transaction_makes_the_status_unhealthy_until_it_is_aborted() 
     assert_eq!(producer.write("known", 0, &["open"]).await.0, 0);
     // It never tells its coordinator about this partition.
     assert_eq!(producer.produce(11, "t", 0, &["hanging"]).await.0, 0);
-    let status = eventually(|| match node.ask("cluster status", "") {
+    let status = eventually(|| match node.ask("cluster status --verbose", "") {
         Ok(healthy) => Err(healthy),
         Err(unhealthy) => Ok(unhealthy),
     });
@@ -224,7 +224,7 @@ async fn a_restored_broker_reports_open_transactions_until_a_recovery_aborts_the
     nodes.iter_mut().rev().for_each(Node::stop);
     nodes[1].offline(&format!("restore {folder}")).unwrap();
     recover(&mut nodes, "quorum recover --execute --transactions keep");
-    eventually(|| match nodes[1].ask("cluster status", "") {
+    eventually(|| match nodes[1].ask("cluster status --verbose", "") {
         Err(status) if status.contains("open in the restored backup of t-0") => Ok(()),
         Ok(status) | Err(status) => Err(status),
     });

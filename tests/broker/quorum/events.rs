@@ -185,7 +185,7 @@ fn a_second_broker_with_the_same_node_id_is_named() {
     duplicate.says("another broker with node.id=2");
     std::thread::sleep(std::time::Duration::from_secs(15));
     eventually(|| {
-        let status = nodes[1].ask("cluster status", "")?;
+        let status = nodes[1].ask("cluster status --verbose", "")?;
         let is_named = status.contains("warning: a second node with node.id 2 cannot join");
         is_named.then_some(()).ok_or(status)
     });
@@ -199,7 +199,7 @@ fn a_broker_in_a_crash_loop_is_named_but_clean_restarts_are_not() {
         nodes[1].start();
         nodes[1].ready();
         std::thread::sleep(std::time::Duration::from_secs(6));
-        let status = nodes[1].ask("cluster status", "");
+        let status = nodes[1].ask("cluster status --verbose", "");
         format!("{status:?}").contains("warning: broker 2 keeps failing and coming back")
     };
     assert!(!(0..4).any(|_| restart(Node::stop)));

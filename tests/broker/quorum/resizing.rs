@@ -68,7 +68,7 @@ fn topics_get_their_replicas_while_they_take_writes_and_after_an_interruption() 
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    prints(node, "cluster status", " moving");
+    prints(node, "cluster status --verbose", " moving");
     // With min.insync.replicas=2, this write would wait for the end of the copy.
     node.ask("produce large", "meanwhile\n").unwrap();
     needs_in_sync(node, "t", 1);
@@ -138,7 +138,7 @@ fn the_leader_retires_itself_and_a_dead_voter_is_retired_but_never_one_that_is_n
     prints(&broker, &forced, "3 brokers remain");
     assert!(
         !broker
-            .ask("cluster status", "")
+            .ask("cluster status --verbose", "")
             .unwrap()
             .contains("cordoned")
     );

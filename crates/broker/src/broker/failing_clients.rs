@@ -21,13 +21,13 @@ use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal
 use crate::security::ResourceType;
 use crate::telemetry::events::Action;
 use crate::telemetry::events::words::{counted, rough_span};
-use crate::telemetry::problem::{Problem, Problems, Purpose};
+use crate::telemetry::problem::{Problem, Problems};
 
-const RAISE_TIMEOUT: &str = "Raise the client's request timeout. The records are usually stored nevertheless, so retries without idempotence create duplicates.";
-const NEW_PRODUCER_ID: &str = "If its log shows timeouts, these are late requests from an old connection, so check its \
-    network. Otherwise its library has lost track of its epoch or has let it overflow, and a restart gives it a new producer id.";
-const BRING_REPLICAS_BACK: &str = "This error is not the clients' fault. Bring the missing replicas back. Producers \
-    that retry without idempotence may have duplicated records meanwhile, also in other partitions.";
+const RAISE_TIMEOUT: &str =
+    "Raise the client's request timeout, because retries without idempotence create duplicates.";
+const NEW_PRODUCER_ID: &str =
+    "Check its network if its log shows timeouts, and otherwise restart it for a new producer id.";
+const BRING_REPLICAS_BACK: &str = "Bring the missing replicas back.";
 
 /// Whether the metadata has this node as the leader of the partition of a refusal, or as the coordinator of its subject.
 pub(crate) fn leads(metadata: &MetadataService, refusal: &Refusal<'_>) -> bool {
@@ -170,13 +170,9 @@ impl Broker {
         }
         failing.advice = match delays.len() {
             0 => None,
-            1 => Some(
-                "The clients are not at fault: writes with acks=all wait for every replica in the ISR. Look at the disk, \
-                 the CPU and the network of that follower.",
-            ),
+            1 => Some("Look at the disk, the CPU and the network of that follower."),
             _ => Some(
-                "The clients are not at fault: writes with acks=all wait for every replica in the ISR. Several followers \
-                 are slow, so look at the network and the load of the leader first.",
+                "Several followers are slow, so look at the network and the load of the leader.",
             ),
         };
     }
@@ -185,8 +181,7 @@ impl Broker {
         let topic = self.partitions().topic(&failing.subject);
         if topic.is_some_and(|it| it.rules().codec != TopicCodec::Producer) {
             failing.advice = Some(
-                "Send smaller batches, or raise the topic's limit. It also applies after the broker has converted a batch to \
-                 the topic's compression.type. If the producer compresses better than that, set compression.type=producer.",
+                "Send smaller batches, raise the topic's limit, or set compression.type=producer if that compresses better.",
             );
         }
     }
@@ -199,11 +194,9 @@ impl Broker {
             let ago = rough_span(self.now().0.saturating_sub(last.time_ms));
             failing.reason = format!("the topic was deleted {ago} ago");
             failing.advice = Some(if self.config.ottla.ottla_topic_trash_retention_ms == 0 {
-                "`ottla cluster events` shows who deleted it. If that was a mistake, restore it from a backup, or create it \
-                 again. Otherwise stop the client, or restart it if it should only use its other topics."
+                "Stop the client, or restore the topic from a backup."
             } else {
-                "`ottla cluster events` shows who deleted it. If that was a mistake, try `ottla topic undelete`. If it was \
-                 meant to be recreated, create it. Otherwise stop the client, or restart it if it should only use its other topics."
+                "Stop the client, or try `ottla topic undelete`."
             });
         }
     }
@@ -298,13 +291,11 @@ impl Broker {
             failing.reason =
                 format!("it sends a newer leader epoch of {name} than the current one, {epoch}");
             failing.advice = Some(
-                "The client has that epoch from a topic that was since recreated, or from another cluster. Restart it. If it \
-                 gets the epoch from its committed offsets, drop that with `ottla group reset-offsets --shift-by 0`.",
+                "If the topic was since recreated, restart the client, and drop its committed epoch with `ottla group reset-offsets --shift-by 0`.",
             );
         } else if error == E::ListenerNotFound {
             failing.cause = Cause::Misconfigured;
-            failing.advice =
-                Some("The clients are not at fault. Give all brokers the same listener names.");
+            failing.advice = Some("Give all brokers the same listener names.");
             failing.reason = format!(
                 "broker {leader} leads {name}, but lacks the listener that the client uses"
             );
@@ -350,10 +341,7 @@ fn blame_reassignments(image: &MetadataImage, failing: &mut Failing) {
             "; a reassignment is copying {}",
             counted(moving, "partition")
         );
-        failing.advice = Some(
-            "If the delays began with that reassignment, throttle it, lower its throttle, or cancel it, for example with \
-             kafka-reassign-partitions. Otherwise look at the disks of the brokers and the network between them.",
-        );
+        failing.advice = Some("If the delays began with that reassignment, throttle or cancel it.");
     }
 }
 
@@ -361,11 +349,9 @@ fn blame_reassignments(image: &MetadataImage, failing: &mut Failing) {
 fn blame_defaults(failing: &mut Failing) {
     failing.advice = Some(match failing.answer {
         Some(("Metadata", E::InvalidReplicationFactor)) => {
-            "The clients are not at fault. Lower default.replication.factor on the brokers, or add or uncordon brokers."
+            "Lower default.replication.factor on the brokers, or add or uncordon brokers."
         }
-        Some(("Metadata", E::InvalidPartitions)) => {
-            "The clients are not at fault. Correct num.partitions on the brokers."
-        }
+        Some(("Metadata", E::InvalidPartitions)) => "Correct num.partitions on the brokers.",
         _ => return,
     });
     failing.cause = Cause::Misconfigured;
@@ -396,7 +382,7 @@ mod tests {
             blame_defaults(&mut failing);
             assert_eq!(failing.kind(), kind);
             assert_eq!(failing.advice.is_some(), kind == Kind::RequestsFailing);
-            let severity = failing.problem(&MetadataImage::default()).severity;
+            let severity = failing.problem().severity;
             assert_eq!(severity == Severity::Problem, kind == Kind::RequestsFailing);
         }
     }

@@ -5,13 +5,9 @@ use super::Broker;
 use super::open_transactions::Initialization;
 use crate::client_usage::failing::Failing;
 use crate::telemetry::events::words::{counted, span};
-use crate::telemetry::problem::{Kind, Problem, Problems, Purpose, Severity, Subject, named};
+use crate::telemetry::problem::{Kind, Problem, Problems, Severity, Subject, named};
 
-const COMMIT_SOONER: &str = "Its records are discarded. If the producer's log shows that it is blocked, for example by failing \
-    writes or checkpoints, correct that. Otherwise let it commit sooner, or raise its transaction.timeout.ms.";
-const AFTER_TIMEOUT: &str = "Consumers with read_committed had to wait for it, and do not get its records. That is normal \
-    after a producer was killed. Otherwise the application has not ended the transaction, has abandoned that \
-    transactional.id, or needs a longer transaction.timeout.ms.";
+const COMMIT_SOONER: &str = "Let the producer commit sooner, or raise its transaction.timeout.ms.";
 
 impl Broker {
     /// Add the transactions that have timed out, unless their producer is among the `failing` clients for that. A producer
@@ -47,7 +43,7 @@ impl Broker {
                 ));
             }
             found.add(
-                note.with_advice(AFTER_TIMEOUT)
+                note.with_advice(COMMIT_SOONER)
                     .with_severity(Severity::Note),
             );
         }
@@ -72,8 +68,7 @@ impl Broker {
             let reason = format!(
                 "its epoch {sent} is not the coordinator's, although no other producer has been initialized since"
             );
-            let advice = "Check whether another instance is just starting with this transactional.id. Otherwise its library \
-                keeps track of the epoch wrongly, so restart the producer and upgrade that.";
+            let advice = "Unless another instance is just starting, restart the producer and upgrade its library.";
             return Some((reason, Some(advice)));
         }
         let sent = sent.map_or_else(String::new, |it| format!(" {it}"));
@@ -83,9 +78,7 @@ impl Broker {
                 epoch.0
             ),
             Some(
-                "If two instances are running, give each its own transactional.id, or stop one. A single one may be \
-                 resuming a transaction from saved state, as Flink does when it is restored from an older savepoint. A \
-                 fenced producer cannot recover by retrying, so restart it if it is the one that should run.",
+                "Give each instance its own transactional.id, and restart this one if it should run.",
             ),
         ))
     }

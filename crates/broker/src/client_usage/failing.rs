@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use ottla_protocol::ResponseError;
 
-use super::error_class::{Work, is_fencing};
+use super::error_class::is_fencing;
 use super::refusal::{Cause, Refusal};
 use super::{Client, abridged, advice, cut};
 use crate::client::SOFTWARE_NAME;
@@ -32,8 +32,6 @@ pub(crate) struct Failing {
     /// The API and its error; `None` for a denial or a closed connection.
     pub(crate) answer: Option<(&'static str, ResponseError)>,
     pub(crate) reason: String,
-    /// The row of its client has a reason that not everybody may see.
-    pub(crate) has_private_reason: bool,
     /// Set if the usual advice for the cause does not fit.
     pub(crate) advice: Option<&'static str>,
     /// As in [`Refusal`].
@@ -53,7 +51,6 @@ impl Failing {
             has_more_clients: false,
             answer: refusal.answer,
             reason: abridged(&refusal.reason).into_owned(),
-            has_private_reason: !refusal.private_reason.is_empty(),
             advice: refusal.advice,
             was_leader: refusal.was_leader,
         }

@@ -16,7 +16,6 @@ use super::error_class::{is_fencing, is_of_client_state, needs_recovery};
 use super::failing::{Failing, NAMED};
 use super::refusal::{Cause, Refusal};
 use super::table::drop_lightest;
-use super::warning::is_of_streams;
 use super::watched::Watch;
 use crate::security::ResourceType;
 use crate::telemetry::problem::streak::{Pattern, RETRIED_FOR, Streak};
@@ -51,8 +50,6 @@ impl Entry {
         let Self { streak, last, .. } = self;
         match (last.cause, last.answer) {
             _ if self.is_of_any_subject => false,
-            // Kafka Streams looks for its internal topics before it creates them.
-            (Cause::MissingTopic, _) if is_of_streams(&last.subject) => false,
             // A producer that is fenced once can write nothing more.
             (_, Some((_, error))) if is_fencing(error) && streak.is_given_up(now) => true,
             _ => streak.is_isolated(now),

@@ -57,8 +57,7 @@ fn of_dropped_configs(
         "its AlterConfigs request has reset all configs that it left out; last from {}",
         client.address
     );
-    let advice = "The broker's defaults now decide when records are deleted. If that was not intended, set these configs \
-        again with `ottla topic alter`, and let the client use IncrementalAlterConfigs.";
+    let advice = "Set these configs again with `ottla topic alter`, and let the client use IncrementalAlterConfigs.";
     let problem = Problem::new(Kind::DoubtfulSetting, Subject::Client(id.to_string()), text);
     (!lost.is_empty()).then(|| Problem {
         severity: if was_compacted {

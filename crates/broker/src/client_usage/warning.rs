@@ -45,11 +45,7 @@ impl Failing {
     /// Tell a client whose topic does not exist which one it may mean.
     pub(crate) fn suggest_topic(&self, image: &MetadataImage, problem: &mut Problem) {
         let is_missing = self.is_of_topic() && image.topics.by_name(&self.subject).is_none();
-        if !is_missing
-            || self.cause.is_general()
-            || is_of_streams(&self.subject)
-            || self.advice.is_some()
-        {
+        if !is_missing || self.cause.is_general() || self.advice.is_some() {
             return;
         }
         let topics = image.topics.iter().map(|topic| &**topic.name());
@@ -243,133 +239,96 @@ impl Failing {
 
     fn usual_advice(&self) -> String {
         let topic = argument(&self.subject, "TOPIC");
+        let error = self.answer.map(|(_, error)| error);
         let advice = match self.cause {
             Cause::TooLarge if self.subject.is_empty() => {
                 "Lower max.request.size in the client, or raise socket.request.max.bytes."
             }
             Cause::TooLarge => {
-                let limit = match self.answer {
-                    Some((_, ResponseError::RecordListTooLarge)) => "segment.bytes",
+                let limit = match error {
+                    Some(ResponseError::RecordListTooLarge) => "segment.bytes",
                     _ => "max.message.bytes",
                 };
                 return format!(
-                    "Let the producer send smaller records or batches, or compress them. Or raise the limit with \
-                     `ottla topic alter {topic} --config {limit}=BYTES`."
+                    "Send smaller batches, or run `ottla topic alter {topic} --config {limit}=BYTES`."
                 );
             }
             Cause::MissingKey => {
-                "Let the producer give each record a key, or write to a topic that is not compacted."
+                "Give each record a key, or write to a topic that is not compacted."
             }
-            Cause::MissingTopic
-                if matches!(self.answer, Some((_, ResponseError::InvalidTopicException))) =>
-            {
-                "Correct the name in the client. It needs 1 to 249 ASCII letters, digits, dots, underscores and hyphens, and must \
-                 differ from other topics in more than a dot for an underscore."
-            }
-            Cause::MissingTopic if matches!(self.answer, Some(("TxnOffsetCommit", _))) => {
-                "The producer commits offsets of this topic in its transactions. That works only if it consumes from \
-                 the same cluster."
-            }
-            Cause::MissingTopic if is_of_streams(&self.subject) => {
-                "If this is an internal topic of Kafka Streams, do not create it by hand. The application does that when it \
-                 assigns its tasks, and its log says why it does not get that far, for example because joined topics have \
-                 different partition counts. Otherwise check the name and the cluster."
+            Cause::MissingTopic if error == Some(ResponseError::InvalidTopicException) => {
+                "Correct the name in the client."
             }
             Cause::MissingTopic => {
                 return format!(
-                    "Check the name in the client, and that all its bootstrap.servers belong to the cluster that it should use. \
-                     If both are right, create the topic with `ottla topic create {topic}`."
+                    "Check the name and the cluster in the client. Unless it creates the topic itself, run `ottla topic create {topic}`."
                 );
             }
             Cause::Denied {
                 is_explicit: true, ..
-            } => {
-                "If the client should have access, find that ACL with `ottla acl list`. A denial overrides every ACL that \
-                 allows, and may be for a prefix or for all users. Check whom else it concerns before you change it."
-            }
+            } => "If the client should have access, find the denial with `ottla acl list`.",
             Cause::Denied {
                 operation: Operation::ClusterAction,
                 ..
             } => {
-                "Only brokers and controllers should have that permission. If this is a node, add its principal to super.users. \
-                 An application sends a request, or a version of one, that is meant for brokers, so upgrade its library. The \
-                 broker's log names the request."
+                "If this is a node, add its principal to super.users. No application should have that permission."
             }
             Cause::Denied {
                 operation,
                 resource_type,
                 ..
-            } => {
-                return self.advice_on_acl(operation, resource_type);
-            }
+            } => return self.advice_on_acl(operation, resource_type),
             Cause::Timestamp => {
-                "Check the producer's clock and its timestamps, which are in ms. If they are right, as when it copies or \
-                 replays old records, raise the topic's message.timestamp.before.max.ms or message.timestamp.after.max.ms."
+                "Check the producer's clock, or raise the topic's message.timestamp.before.max.ms or message.timestamp.after.max.ms."
             }
             Cause::Schema => {
-                "Let the producer use a serializer with this cluster's registry, and the topic's strategy for subjects. \
-                 Check that its schema is registered under that subject."
+                "Let the producer use a serializer with this cluster's registry, and the topic's strategy for subjects."
             }
             Cause::Throttled => {
-                "Raise the quota, which `ottla quota list` shows, or let the client slow down and send smaller requests."
+                "Raise the quota, which `ottla quota list` shows, or let the client slow down."
             }
             Cause::Slow(_) | Cause::Stalled(_) => {
-                "Look at the CPU and the disks of the brokers, and at the network between them. `ottla cluster clients` shows \
-                 who causes the load."
+                "Look at the CPU, the disks and the network of the brokers, and at the load in `ottla cluster clients`."
             }
-            Cause::Aborted => {
-                "The producer asks for these aborts itself, or it keeps restarting with a transaction open. Unless another \
-                 warning names an error that it gets, its log has the reason."
-            }
+            Cause::Aborted => "Look at the producer's log for why it aborts or restarts.",
             Cause::ReadOnly => "Let the producer write to another topic, or stop it.",
             Cause::Request | Cause::Cluster | Cause::InvalidBatch
                 if !self.of_code().1.is_empty() =>
             {
                 self.of_code().1
             }
-            Cause::Request if self.has_private_reason => {
-                "`ottla cluster clients` has the reason, which may name a user."
-            }
-            Cause::Request if self.reason.is_empty() => {
-                "`ottla cluster clients` or the client's log may have more details."
-            }
             Cause::Request | Cause::Routine => {
-                "Retrying does not help until that is corrected, in the client or in the cluster."
+                "Look at `ottla cluster clients` and at the client's log for details."
             }
-            Cause::Cluster | Cause::Misconfigured => advice::OF_CLUSTER,
+            Cause::Cluster | Cause::Misconfigured => {
+                "Look at the other problems of the cluster, and at the log of this broker."
+            }
             Cause::InvalidBatch => {
-                "Check how the application builds its records, the producer's settings, and the version of its library."
+                "Check how the application builds its records, and the version of its library."
             }
             Cause::Connection("authentication") => {
-                "Compare the client's mechanism and credentials with what this listener accepts. `ottla cluster clients` may \
-                 have more details. If the client can log in to other brokers, compare their SASL settings."
+                "Check the client's mechanism and credentials; `ottla cluster clients` has the reason."
             }
             Cause::Connection("session_expired") => {
-                "Its login has succeeded, but it has not renewed its session in time, so it loses the requests that are in \
-                 flight. With OAuth, the session ends with the token, so check that the application refreshes that. \
-                 Otherwise upgrade its library to one that re-authenticates (KIP-368), or raise connections.max.reauth.ms."
+                "Let the client renew its token and re-authenticate (KIP-368), or raise connections.max.reauth.ms."
             }
             Cause::Connection("unsupported_version") => {
                 "Use a client whose protocol versions this broker supports."
             }
             Cause::Connection("foreign_protocol") => {
-                "Check the port that it connects to. If it is a Kafka client, compare its security.protocol with the \
-                 listener's in listener.security.protocol.map, and with what any proxy in between does about TLS."
+                "Check the client's port and its security.protocol, and what any proxy does about TLS."
             }
             Cause::Connection("proxy_header") => {
-                "That address is a load balancer or a proxy, and no client gets through it. Turn the PROXY protocol off \
-                 there, such as send-proxy in HAProxy or proxy_protocol in nginx."
+                "Turn the PROXY protocol off in the load balancer at that address."
             }
             Cause::Connection("slow_request") => {
                 "Check the network between the client and the broker."
             }
             Cause::Connection("connection_limit") => {
-                "Raise the limit that the reason names, or find the clients that open many connections. Those may be others \
-                 than the ones that are refused."
+                "Raise the limit that the reason names, or find the clients that open many connections."
             }
             Cause::Connection(_) => {
-                "Its requests break the Kafka protocol. Check that it is a Kafka client, upgrade its library, and look at any \
-                 proxy on the way. Threads or forked processes that share one connection can also mix up their requests."
+                "Upgrade the client's library, and check that no threads or processes share one connection."
             }
         };
         advice.to_owned()
@@ -396,12 +355,10 @@ impl Failing {
         let mut more = String::new();
         if !choices.is_empty() {
             "OPERATION".clone_into(&mut operation);
-            more = format!(" OPERATION is {choices}, or describe for a tool that only monitors.");
+            more = format!(" OPERATION is {choices}, or describe.");
         }
         format!(
-            "If the client should have access, run `ottla acl add {ANY_PRINCIPAL} --operation {operation} \
-             {resource}`.{more} If it should already have such an ACL, compare its principal, host and pattern type in \
-             `ottla acl list`. If the principal is not the expected one, check the credentials and the mapping rules."
+            "If the client should have access, run `ottla acl add {ANY_PRINCIPAL} --operation {operation} {resource}`.{more}"
         )
     }
 }
@@ -426,11 +383,6 @@ pub(crate) fn contents_of(batch: &BatchHeader) -> String {
     format!(
         "a batch of {size} bytes for the offsets {first} to {last}, with {codec} compression{timestamps}"
     )
-}
-
-/// Whether a topic is named like an internal topic of Kafka Streams.
-pub(super) fn is_of_streams(topic: &str) -> bool {
-    topic.ends_with("-repartition") || topic.ends_with("-changelog")
 }
 
 /// The one of `topics` of which `name` may be a misspelling.

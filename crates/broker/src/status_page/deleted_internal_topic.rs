@@ -19,8 +19,8 @@ pub(super) fn problem(event: &Event) -> Option<Problem> {
         named(&client.id),
         event.topic.as_ref()?
     );
-    let advice = "The offsets or transactions in it are gone, so consumers may skip or repeat records. Unless that was \
-        intended, keep this client away from internal topics, and correct the groups with `ottla group reset-offsets`.";
+    let advice =
+        "Check the positions of the groups, and correct them with `ottla group reset-offsets`.";
     let problem = Problem::new(
         Kind::GroupMissedRecords,
         Subject::Client(client.id.clone()),

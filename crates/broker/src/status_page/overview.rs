@@ -1,7 +1,6 @@
 //! The first page: what is wrong right now, traffic and disks, recent events, and the most important topics, groups and clients.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use maud::{Html, html};
 use ottla_protocol::declared::ottla_status::{
@@ -20,13 +19,13 @@ use super::topics::{self, TopicRow};
 use super::units::{bytes, count, counted};
 use super::usage::Usage;
 use super::verdict::{self, Line};
-use super::{clients, group_troubles, groups, mirrors, remote_tier};
-use crate::cluster_health::{ClusterState, Controllers, Impact, replica_counts};
+use super::{clients, groups, mirrors, remote_tier};
+use crate::cluster_health::{
+    ClusterState, Controllers, Impact, assess, count_quiet, replica_counts,
+};
 use crate::config::Endpoint;
-use crate::coordinator::group::partition_for;
 use crate::metadata::internal_topic;
 use crate::telemetry::http::html::link;
-use crate::telemetry::problem::{Problems, Purpose};
 
 /// Number of topics, groups and clients that are shown.
 const SHOWN: usize = 10;
@@ -35,6 +34,8 @@ const SHOWN: usize = 10;
 pub(super) struct Overview {
     impact: Impact,
     verdict: Vec<Line>,
+    /// How many of its lines are folded away, in words.
+    quiet: Option<String>,
     events: Events,
     reports: Reports,
     own_id: i32,
@@ -119,6 +120,7 @@ impl Overview {
         cluster.add_details(&mut topics.0, undetailed, None);
         Self {
             impact: state.impact(),
+            quiet: count_quiet(&assess(&state)),
             verdict,
             events,
             own_id: cluster.own_id(),
@@ -188,7 +190,7 @@ pub(super) fn page(overview: &Overview) -> Html {
     } = overview;
     html! {
         div #overview data-live {
-            (verdict::summary(&overview.impact, &overview.verdict))
+            (verdict::summary(&overview.impact, &overview.verdict, overview.quiet.as_deref()))
             section.tiles {
                 (reports.traffic().tiles())
                 // In a cluster, the disks are in the table of the brokers.

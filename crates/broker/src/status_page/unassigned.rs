@@ -11,7 +11,7 @@ use crate::cluster_health::listed;
 use crate::coordinator::group::consumer_protocol::{
     PROTOCOL_TYPE, decode_assignment, subscribed_topics,
 };
-use crate::telemetry::problem::{Kind, Problem, Problems, Severity, Subject, named};
+use crate::telemetry::problem::{Kind, Problem, Severity, named};
 
 /// Clients refresh their metadata every five minutes by default. Until then, new partitions are only a note.
 const REFRESHED_AFTER: Duration = Duration::from_secs(360);
@@ -24,15 +24,13 @@ const COMPLETE_ASSIGNORS: [&str; 5] = [
     "RoundRobinAssigner",
 ];
 
-const DIFFERENT_SUBSCRIPTIONS: &str = "Its assignor expects all members to subscribe to the same topics. Give different \
-    applications different group ids.";
-const STATIC_MEMBER: &str = "That is a static member, which keeps its old assignment if it comes back with another \
-    subscription. Add or remove a member to rebalance. If that does not help, check that all members have the same \
-    subscription and ACLs.";
-const ASSIGNED_TWICE: &str = "Its records are processed twice. The member that leads the group has made this assignment, \
-    so upgrade the client library or change the assignor. Restart a consumer to rebalance now.";
-const MALFORMED: &str = "Members with the same library may read it, but other consumers and admin tools fail on it. \
-    Upgrade the library of the member that leads the group.";
+const DIFFERENT_SUBSCRIPTIONS: &str =
+    "Let all members subscribe to the same topics, and give each application its own group.id.";
+const STATIC_MEMBER: &str =
+    "Add or remove a member to rebalance, because a static member keeps its old assignment.";
+const ASSIGNED_TWICE: &str =
+    "Restart a consumer to rebalance, and upgrade the client library or change the assignor.";
+const MALFORMED: &str = "Upgrade the library of the member that leads the group.";
 
 /// When each problem was first found, by its text.
 #[derive(Debug, Default)]
@@ -118,19 +116,19 @@ fn of_group(group: &DescribedGroup, partitions: &dyn Fn(&str) -> usize) -> Optio
     subscribed.iter().find_map(|(topic, member)| {
         let owned = assigned.get(topic);
         let all = (0..).take(partitions(topic));
-        let missing = Vec::from_iter(all.filter(|index| owned.is_none_or(|it| !it.contains_key(index))));
+        let missing =
+            Vec::from_iter(all.filter(|index| owned.is_none_or(|it| !it.contains_key(index))));
         let advice = if owned.is_some_and(|it| !it.is_empty()) {
-            "If these partitions are new, its consumers find them when they refresh their metadata, after \
-             metadata.max.age.ms or topic.metadata.refresh.interval.ms. Restart a consumer to rebalance now. \
-             Otherwise look at the assignor."
+            "Restart a consumer to rebalance, or wait until they refresh their metadata."
         } else if member.group_instance_id.is_some() {
             STATIC_MEMBER
         } else {
-            "The member that leads the group did not know this topic at the last rebalance. If the topic is newer than that, \
-             restart a consumer. Otherwise that member may lack the Describe permission for it, or subscribe to other topics: \
-             all members need the same subscription and ACLs, and each application its own group.id."
+            "Restart a consumer, and check that all members have the same subscription and ACLs."
         };
-        let state = format!("has no consumer for partitions {} of topic {topic}", listed(&missing));
+        let state = format!(
+            "has no consumer for partitions {} of topic {topic}",
+            listed(&missing)
+        );
         let detail = format!("client {} subscribes to it", named(&member.client_id));
         (!missing.is_empty()).then(|| problem(&state).with_detail(detail).with_advice(advice))
     })
@@ -138,13 +136,12 @@ fn of_group(group: &DescribedGroup, partitions: &dyn Fn(&str) -> usize) -> Optio
 
 #[cfg(test)]
 mod tests {
-    use ottla_protocol::ids::Timestamp;
+
     use ottla_protocol::kafka_protocol::protocol::StrBytes;
     use ottla_protocol::messages::describe_groups_response::DescribedGroupMember;
 
     use super::*;
     use crate::coordinator::group::consumer_protocol::encode_assignment;
-    use crate::telemetry::problem::Purpose;
 
     const OF_T: &[u8] = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff";
     const OF_NOTHING: &[u8] = b"\0\0\0\0\0\0\xff\xff\xff\xff";

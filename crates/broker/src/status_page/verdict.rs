@@ -40,8 +40,6 @@ pub(super) struct Line {
     advice: String,
     /// The committed offsets it is about.
     records: Vec<OffsetStatus>,
-    /// The title under which the details are folded.
-    summary: String,
     details: Vec<String>,
 }
 
@@ -64,7 +62,6 @@ impl Line {
             groups: Vec::new(),
             advice: problem.advice,
             records: problem.offsets,
-            summary: "Details".to_owned(),
             details: problem.evidence,
         }
     }
@@ -72,19 +69,12 @@ impl Line {
     fn of(cause: Cause) -> Self {
         let mut line = Self::of_problem(cause.problem);
         if !cause.effect.is_empty() {
-            line.summary = format!("Consequences: {}", cause.effect);
-        } else if cause.is_outage {
-            "Consequences".clone_into(&mut line.summary);
+            line.details
+                .push(format!("Consequences: {}.", cause.effect));
         }
         line.details
             .extend(cause.consequences.iter().map(|it| sentence(it)));
         line
-    }
-
-    /// Whether it is a note that leaves no doubt that all clients make progress.
-    fn is_harmless(&self) -> bool {
-        let is_of_clients = matches!(self.subject, Subject::Client(_) | Subject::Group(_));
-        self.severity == Severity::Note && !is_of_clients
     }
 
     /// The line of a node that may have missed changes of the metadata.
@@ -247,14 +237,19 @@ fn of_cut(reports: &Reports) -> impl Iterator<Item = Line> {
     })
 }
 
-/// The verdict of the overview.
-pub(super) fn summary(impact: &Impact, lines: &[Line]) -> Html {
+/// The verdict of the overview. `quiet` counts the lines that are folded away.
+pub(super) fn summary(impact: &Impact, lines: &[Line], quiet: Option<&str>) -> Html {
+    let (folded, shown): (Vec<_>, Vec<_>) =
+        lines.iter().cloned().partition(|it| it.severity.is_quiet());
     html! {
         p id="impact" class={ "state " @if impact.is_affected { "bad" } @else { "good" } } {
             (sentence(&impact.text))
-            @if lines.iter().all(Line::is_harmless) { " Everything works." }
+            @if shown.is_empty() && !impact.is_affected { " Everything works." }
         }
-        (list(lines))
+        (list(&shown))
+        @if let Some(quiet) = quiet.filter(|_| !folded.is_empty()) {
+            details #notes { summary { "Details: " (quiet) } (list(&folded)) }
+        }
     }
 }
 
@@ -269,17 +264,7 @@ fn item(line: &Line) -> Html {
             strong data-kind=(line.kind.name()) { (with_commands(&line.what)) } " "
             @if !line.groups.is_empty() { (groups(&line.groups)) ". " }
             (with_commands(&line.advice))
-            @if let Subject::Group(id) = &line.subject { div { "Group: " (group_link(id)) } }
-            @for offset in line.records.iter().take(NAMED) {
-                div {
-                    // A client that commits automatically has committed the record that it is processing.
-                    a href=(offset_url(offset, (offset.committed - 1).max(0))) {
-                        "Show the records around offset " (signed(offset.committed)) " of " (offset.topic) "-" (offset.partition)
-                    }
-                    ": " (counted(offset.lag.unsigned_abs(), "record waits", "records wait")) "."
-                }
-            }
-            @if !line.details.is_empty() { (details(line)) }
+            @if !line.details.is_empty() || matches!(line.subject, Subject::Group(_)) { (details(line)) }
         }
     }
 }
@@ -312,7 +297,17 @@ fn details(line: &Line) -> Html {
     let more = line.details.len().saturating_sub(DETAILS);
     html! {
         details id={ "line-" (id.finish()) } {
-            summary { (line.summary) }
+            summary { "Details" }
+            @if let Subject::Group(id) = &line.subject { div { "Group: " (group_link(id)) } }
+            @for offset in line.records.iter().take(NAMED) {
+                div {
+                    // A client that commits automatically has committed the record that it is processing.
+                    a href=(offset_url(offset, (offset.committed - 1).max(0))) {
+                        "Show the records around offset " (signed(offset.committed)) " of " (offset.topic) "-" (offset.partition)
+                    }
+                    ": " (counted(offset.lag.unsigned_abs(), "record waits", "records wait")) "."
+                }
+            }
             @for detail in line.details.iter().take(DETAILS) { p { (with_commands(detail)) } }
             @if more > 0 { p { "And " (count(more as u64)) " more." } }
         }
@@ -357,7 +352,7 @@ mod tests {
             HashMap::from([1, 2].map(|id| (id, Ok(Vec::new())))),
         );
         let lines = of_cluster(&cluster, &reports, groups, None);
-        let html = summary(&cluster.impact(), &lines).into_string();
+        let html = summary(&cluster.impact(), &lines, None).into_string();
         let text = |line: &Line| format!("{} {}", line.what, line.groups.join(" "));
         let texts = lines
             .iter()

@@ -124,7 +124,7 @@ async fn every_kind_is_on_the_page_in_the_command_and_in_the_metric() {
             "{name}"
         );
 
-        let (code, text) = node.ottla("cluster status").await;
+        let (code, text) = node.ottla("cluster status --verbose").await;
         assert_eq!(
             code,
             i32::from(severity == Severity::Problem),
@@ -151,6 +151,50 @@ async fn every_kind_is_on_the_page_in_the_command_and_in_the_metric() {
     node.broker.stop().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn evidence_and_notes_are_shown_only_on_request() {
+    let node = Node::start(&[]).await;
+    for number in 0..8 {
+        let kind = [Kind::GroupStuck, Kind::GroupBehind][number % 2];
+        let severity = if number < 6 {
+            Severity::Warning
+        } else {
+            Severity::Note
+        };
+        let problem = Problem {
+            evidence: vec!["a fingerprint".to_owned()],
+            ..Problem::of_group(kind, &format!("g{number}"), "is planted").with_severity(severity)
+        };
+        node.broker
+            .telemetry()
+            .add(Arc::new(Planted(Mutex::new(Some(problem)))));
+    }
+    let short = node.ottla("cluster status").await.1;
+    let of_groups = short
+        .lines()
+        .filter(|it| it.starts_with("warning: group g"));
+    assert_eq!(of_groups.count(), 6, "{short}");
+    assert!(
+        short.starts_with("clients can read and write\n") && short.lines().count() <= 25,
+        "{short}"
+    );
+    assert!(short.contains("--verbose also shows 2 notes\n"), "{short}");
+    let verbose = node.ottla("cluster status --verbose").await.1;
+    for detail in ["a fingerprint", "note: group g6", "REPLICAS"] {
+        assert!(
+            verbose.contains(detail) && !short.contains(detail),
+            "{detail}: {short}{verbose}"
+        );
+    }
+    let page = node.pages().await.0;
+    let (shown, folded) = page.split_once("Details: 2 notes").unwrap();
+    assert!(
+        shown.contains("g5 is planted") && folded.contains("g6 is planted"),
+        "{page}"
+    );
+    node.broker.stop().await.unwrap();
+}
+
 /// Each kind has a row in the manual, which names its alert. Only notes have none.
 #[test]
 fn every_kind_is_in_the_manual_and_has_an_alert() {
@@ -169,6 +213,10 @@ fn every_kind_is_in_the_manual_and_has_an_alert() {
         let row = rows.iter().find(|row| row[1] == name);
         let row = row.unwrap_or_else(|| panic!("docs/problems.md lacks {name}"));
         assert_eq!(row[2], severity.name(), "{name}");
+        assert!(
+            row[3].matches(". ").count() < 2,
+            "{name} has more than two sentences"
+        );
         let rule = |alert: &str| {
             let mut all = rules.split("- alert: ");
             all.find(|rule| rule.starts_with(&format!("{alert}\n")))
@@ -234,7 +282,7 @@ async fn a_wrong_advertised_address_is_not_taken_for_a_lost_quorum() {
     let advertised = format!("PLAINTEXT://{}", closed.local_addr().unwrap());
     let node = Node::start(&[("advertised.listeners", &advertised)]).await;
     assert_eq!(node.finding("address_unreachable").await.0, 1);
-    let text = node.ottla("cluster status").await.1;
+    let text = node.ottla("cluster status --verbose").await.1;
     assert!(
         !text.contains("quorum") && !text.contains("no controller"),
         "{text}"
@@ -255,7 +303,10 @@ async fn only_an_error_of_the_disk_asks_to_mount_it_again() {
         let reason = format!("1 offline, such as t-0 ({})", std::io::Error::from(code));
         let health = &node.broker.telemetry().health;
         health.add_warning("partitions", move || Err(reason.clone()));
-        for view in [node.ottla("cluster status").await.1, node.pages().await.0] {
+        for view in [
+            node.ottla("cluster status --verbose").await.1,
+            node.pages().await.0,
+        ] {
             assert_eq!(view.contains("mounted again"), is_of_disk, "{view}");
         }
         node.broker.stop().await.unwrap();

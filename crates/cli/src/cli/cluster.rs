@@ -36,10 +36,13 @@ pub(super) use status::describe_quorum;
 /// Subcommands of `ottla cluster`.
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Show cluster health: client availability, brokers, controllers and any problems. Exits 1 if there is a problem
+    /// Show whether clients can read and write, and the next step for each problem. Exits 1 if there is a problem
     Status {
         #[command(flatten)]
         common: Common,
+        /// Also show evidence, consequences and notes, and always the brokers and controllers
+        #[arg(short, long)]
+        verbose: bool,
     },
     /// Show recent events: who changed what, why groups rebalanced, and node state changes
     Events {
@@ -177,7 +180,7 @@ impl ClusterCommand {
 
 /// Runs the subcommand.
 pub(super) fn run(command: &ClusterCommand) -> Exit {
-    let (ClusterCommand::Status { common }
+    let (ClusterCommand::Status { common, .. }
     | ClusterCommand::Events { common }
     | ClusterCommand::Clients { common, .. }
     | ClusterCommand::Scrub { common, .. }
@@ -203,7 +206,7 @@ async fn run_with(
     json: bool,
 ) -> Result<Exit, CommandError> {
     match command {
-        ClusterCommand::Status { .. } => status::run(&client, json).await,
+        ClusterCommand::Status { verbose, .. } => status::run(&client, json, *verbose).await,
         ClusterCommand::Events { .. } => events::run(&client, json).await,
         ClusterCommand::Clients { topic, .. } => {
             clients::run(&client, topic.as_deref(), json).await

@@ -164,9 +164,15 @@ fn folded(kind: Kind, mut alike: Vec<Finding>) -> Cause {
         }
     }
     // The usual advice of the kind may fit none of them.
-    let mut advice = alike.iter().map(|it| &it.problem.advice);
+    let described = alike.iter().filter(|it| it.problem.unlisted == 0);
+    let mut advice = described.map(|it| &it.problem.advice);
     let common = advice.next().filter(|first| advice.all(|it| it == *first));
-    problem.advice = common.cloned().unwrap_or_default();
+    common
+        .map_or(
+            "`ottla cluster status --verbose` has the next step for each.",
+            String::as_str,
+        )
+        .clone_into(&mut problem.advice);
     for other in alike.iter_mut().map(|it| &mut it.problem) {
         if other.advice != problem.advice && !other.advice.is_empty() {
             other.text += &format!(". {}", other.advice.trim_end_matches('.'));

@@ -138,17 +138,20 @@ impl ClusterState {
         Impact { is_affected, text }
     }
 
-    /// Whether a broker keeps refusing single clients, or a group does not make progress.
+    /// Whether a broker keeps sending errors to single clients, or closing their connections.
     fn has_failing_clients(&self) -> bool {
         let problems = self.brokers.iter().flat_map(|it| &it.problems);
         let mut warnings = problems.filter(|it| it.severity <= Severity::Warning);
         warnings.any(|it| match it.subject {
-            Subject::Client(_) => true,
-            Subject::Listener(_) => it.kind == Kind::ConnectionsRefused,
-            _ => matches!(
+            Subject::Client(_) => !matches!(
                 it.kind,
-                Kind::GroupStuck | Kind::GroupRebalancing | Kind::GroupUnassigned
+                Kind::ClientLooping
+                    | Kind::DoubtfulSetting
+                    | Kind::GroupMissedRecords
+                    | Kind::RequestsSlow
             ),
+            Subject::Listener(_) => it.kind == Kind::ConnectionsRefused,
+            _ => false,
         })
     }
 

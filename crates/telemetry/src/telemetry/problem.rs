@@ -44,6 +44,11 @@ pub enum Severity {
 impl Severity {
     const ALL: [Self; 4] = [Self::Problem, Self::Warning, Self::Unknown, Self::Note];
 
+    /// Whether it is shown only on request.
+    pub fn is_quiet(self) -> bool {
+        self >= Self::Note
+    }
+
     /// Its name in messages, JSON and the metric.
     pub const fn name(self) -> &'static str {
         match self {

@@ -26,12 +26,9 @@ impl Refusal<'_> {
     pub(crate) fn of_undecodable(api: &str, version: i16, error: &dyn std::error::Error) -> Self {
         let reason = format!("its {api} request of version {version} is malformed: {error}");
         let advice = if api.contains("Telemetry") {
-            "Its library sends that request by itself, so upgrade it. Meanwhile, set enable.metrics.push=false in the client, or \
-             remove the subscription to its metrics."
+            "Upgrade its library, or set enable.metrics.push=false in the client."
         } else {
-            "Check what the application passes to that call. A null or a negative length is a missing name, such as a group \
-             id, a member id or a topic. Invalid UTF-8 means that its library encodes names with non-ASCII characters wrongly. \
-             Otherwise upgrade that library, or check any proxy that rewrites requests."
+            "Check that the application passes no null as a name, and otherwise upgrade its library."
         };
         Self {
             advice: Some(advice),
@@ -73,10 +70,7 @@ impl Refusal<'_> {
     pub(crate) fn of_host_mismatch(listener: &str, mismatch: &str) -> Self {
         let reason = format!("the certificate of listener {listener} {mismatch}");
         Self {
-            advice: Some(
-                "Clients that verify the host name, which is the default, reject this broker. Replace its certificate, \
-                 or correct advertised.listeners. If this client verifies no host names, check its truststore.",
-            ),
+            advice: Some("Replace the broker's certificate, or correct advertised.listeners."),
             ..Self::new(Cause::Misconfigured, "", reason)
         }
     }

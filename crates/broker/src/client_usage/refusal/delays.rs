@@ -28,7 +28,6 @@ impl<'a> Refusal<'a> {
         };
         Self {
             pattern,
-            advice: advice_on_size(api),
             ..Self::new(cause, topic, reason)
         }
     }
@@ -42,25 +41,9 @@ impl<'a> Refusal<'a> {
         Self {
             pattern: Pattern::Fenced,
             advice: Some(
-                "If that is not intended, raise the quota, which `ottla quota list` shows. All clients that match a \
-                 quota's user and client id share it. A throttled fetch gets no records, which some libraries take for an error.",
+                "If that is not intended, raise the quota, which `ottla quota list` shows.",
             ),
             ..Self::new(Cause::Slow(api), "", reason)
         }
     }
-}
-
-/// The advice for an API whose cost depends on what the client asks for.
-fn advice_on_size(api: &str) -> Option<&'static str> {
-    Some(match api {
-        "ListOffsets" => {
-            "This client may cause the load itself. A lookup by timestamp searches the log of each partition, also in the \
-             remote tier, so check whether it has to repeat that. Otherwise look at the CPU and the disks of the broker."
-        }
-        "Metadata" => {
-            "This client may cause the load itself, if it asks for all topics or keeps creating new ones. Otherwise look at \
-             the CPU of the broker, and at the controllers."
-        }
-        _ => return None,
-    })
 }

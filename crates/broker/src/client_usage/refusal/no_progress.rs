@@ -23,8 +23,7 @@ impl<'a> Refusal<'a> {
             resource_type: ResourceType::TransactionalId,
             pattern: Pattern::Fenced,
             advice: Some(
-                "Libraries do that to recover from an error, which another entry may show. Unless the application then \
-                 repeats the whole transaction, consumers with read_committed get only its rest: upgrade that library.",
+                "Check that the application repeats the whole transaction after an error, or upgrade its library.",
             ),
             ..Self::new(Cause::Aborted, id, reason.to_owned())
         }
@@ -37,8 +36,7 @@ impl<'a> Refusal<'a> {
             resource_type: ResourceType::Group,
             pattern: Pattern::Occasional,
             advice: Some(
-                "Create missing source topics, or correct their names or partition counts. Do not create internal \
-                 topics by hand: the application needs the permission to create them, and a reset if one no longer fits.",
+                "Create the missing source topics or correct their partition counts, but leave internal topics to the application.",
             ),
             ..Self::new(Cause::Request, group, reason)
         }

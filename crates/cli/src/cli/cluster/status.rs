@@ -50,7 +50,11 @@ struct Status {
     versions: BTreeMap<i32, String>,
 }
 
-pub(super) async fn run(client: &Client, json: bool) -> Result<Exit, CommandError> {
+pub(super) async fn run(
+    client: &Client,
+    json: bool,
+    is_verbose: bool,
+) -> Result<Exit, CommandError> {
     let metadata = client.metadata(None, false).await?;
     let columns = &[
         "broker", "address", "rack", "state", "replicas", "leaders", "bytes", "version",
@@ -161,7 +165,7 @@ pub(super) async fn run(client: &Client, json: bool) -> Result<Exit, CommandErro
         return Err(refusal);
     }
     let cluster_id = metadata.cluster_id.as_deref();
-    let is_healthy = output::print(&status, cluster_id, json)?;
+    let is_healthy = output::print(&status, cluster_id, json, is_verbose)?;
     Ok(if is_healthy {
         Exit::Success
     } else {

@@ -120,7 +120,7 @@ kinds! {
     TransactionHanging "transaction_hanging" Problem true "transactions hang"
         "Consumers with read_committed and compaction stop there. `ottla transaction list --hanging` shows the transactions that no coordinator will end.";
     TransactionOpen "transaction_open" Note false "transactions have been open for more than a minute"
-        "Consumers with read_committed get no records after its first one until it ends. If that is not intended, look at its producer.";
+        "Look at its producer, because consumers with read_committed wait for it.";
 
     // The services of a node.
     CoordinatorFailed "coordinator_failed" Problem true "coordinators cannot serve their clients"
@@ -176,16 +176,16 @@ kinds! {
     // Consumer groups.
     GroupStuck "group_stuck" Warning false "groups do not get past an offset" "Look at the consumer's log.";
     GroupPollsSlowly "group_polls_slowly" Warning false "groups have consumers that poll too slowly"
-        "If its log shows that it has exceeded max.poll.interval.ms, raise that, lower max.poll.records, or make the processing faster. Otherwise it leaves after an error, or unsubscribes.";
+        "Raise max.poll.interval.ms, or lower max.poll.records.";
     GroupRebalancing "group_rebalancing" Warning false "groups keep rebalancing"
         "Each rebalance interrupts its work. Look at the logs of the clients that cause them.";
     GroupUnassigned "group_unassigned" Warning false "groups have partitions without a consumer" "";
     GroupBehind "group_behind" Warning false "groups do not catch up"
-        "Its consumers commit more slowly than records arrive, or have stopped committing. Another entry about the consumers, or their log, may say why. `ottla group describe` shows the lag of each partition, and `ottla cluster clients` whether a quota throttles them. If the application is idle, check its network, its fetch sizes and its buffers, such as receive.buffer.bytes and queued.max.messages.kbytes. More consumers help only up to the number of partitions.";
+        "Add consumers or speed them up; `ottla group describe` shows the lag of each partition.";
     GroupDeserted "group_deserted" Warning false "groups have no consumers, but records to read"
-        "Start its consumers. One that assigns its own partitions is not a member, and may be running but miss some of them, as `ottla group describe` shows. Delete the group only if none of its offsets advance and it is no longer needed.";
+        "Start its consumers, or delete the group if it is no longer needed.";
     GroupMissedRecords "group_missed_records" Warning false "consumers have missed records"
-        "Nothing is lost if a running consumer had already fetched them. Any other continues where auto.offset.reset says, which by default skips all remaining records too. To read those, stop it and use `ottla group reset-offsets`. `ottla cluster events` names a client that deletes records.";
+        "Check its position with `ottla group describe`, because auto.offset.reset=latest skips the remaining records too.";
 
     Unchecked "unchecked" Unknown false "some things were not checked" "";
     Other "other" Warning false "nodes of another release report problems" "";

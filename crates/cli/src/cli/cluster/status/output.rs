@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::Status;
 use crate::cli::printable::printable;
 use crate::cli::table::Table;
-use crate::cluster_health::{Cause, Controllers, Severity, assess, explain};
+use crate::cluster_health::{Cause, Controllers, Severity, assess, count_quiet, explain};
 use crate::telemetry::problem::Problem;
 
 /// Number of consequences that the text lists under a cause.
@@ -18,6 +18,7 @@ pub(super) fn print(
     status: &Status,
     cluster_id: Option<&str>,
     json: bool,
+    is_verbose: bool,
 ) -> std::io::Result<bool> {
     let Status {
         cluster,
@@ -70,15 +71,20 @@ pub(super) fn print(
         });
         return writeln!(stdout(), "{object}").map(|()| is_healthy);
     }
+    let is_shown = |it: &&Cause| is_verbose || !it.problem.severity.is_quiet();
+    let shown = Vec::from_iter(causes.iter().filter(is_shown));
     let mut text = format!("{}\n\n", printable(&impact.text));
     for table in [brokers, &controllers] {
-        if !table.is_empty() {
+        if (is_verbose || shown.is_empty()) && !table.is_empty() {
             text += &format!("{}\n", table.text(stdout().is_terminal()));
         }
     }
-    text.extend(causes.iter().map(lines_of));
+    text.extend(shown.iter().map(|it| lines_of(it, is_verbose)));
     let state = if is_healthy { "healthy" } else { "unhealthy" };
     let id = printable(cluster_id.unwrap_or("-"));
+    if !is_verbose && let Some(quiet) = count_quiet(&findings) {
+        text += &format!("--verbose also shows {quiet}\n");
+    }
     writeln!(stdout(), "{text}cluster {id} is {state}").map(|()| is_healthy)
 }
 
@@ -109,14 +115,17 @@ fn object_of_cause(cause: &Cause) -> Value {
     object
 }
 
-/// A cause with its evidence and its consequences under it, and the next step.
-fn lines_of(cause: &Cause) -> String {
+/// A cause and the next step. The verbose form has its evidence and its consequences in between.
+fn lines_of(cause: &Cause, is_verbose: bool) -> String {
     let problem = &cause.problem;
     let mut lines = vec![format!("{}: {}", label_of(problem), problem.text)];
-    if !cause.effect.is_empty() {
+    if is_verbose && !cause.effect.is_empty() {
         lines.push(format!("  effect: {}", cause.effect));
     }
-    for all in [&problem.evidence, &cause.consequences] {
+    for all in [&problem.evidence, &cause.consequences]
+        .into_iter()
+        .filter(|_| is_verbose)
+    {
         lines.extend(all.iter().take(CONSEQUENCES).map(|it| format!("  - {it}")));
         if let more @ 1.. = all.len().saturating_sub(CONSEQUENCES) {
             lines.push(format!("  - and {more} more, which --json lists"));
