@@ -5,7 +5,7 @@ use ottla_protocol::ids::Timestamp;
 
 use crate::telemetry::events::words::rough_span;
 use crate::telemetry::events::{Action, Event, EventLog};
-use crate::telemetry::problem::{Kind, Problems, Purpose, named};
+use crate::telemetry::problem::{Kind, named};
 
 /// The changes that can break a running application.
 const ACTIONS: [Action; 7] = [
@@ -60,7 +60,7 @@ impl RecentChanges {
             Kind::LoginFailing => (&self.user, "changed a SCRAM user"),
             _ => return None,
         };
-        let what = format!("{what}, as `ottla cluster events` shows");
+        let what = format!("{what}, as the events show");
         Some(self.words(event.as_ref()?, &what))
     }
 

@@ -72,12 +72,6 @@ impl Failing {
         }
     }
 
-    /// The reason may quote the client, which must not pass for a command or for another line.
-    fn safe_reason(&self) -> String {
-        let reason = self.reason().replace('`', "'");
-        reason.replace(char::is_control, " ")
-    }
-
     /// The problem. Its text is the same on all nodes that refuse the client, so that it becomes one line.
     pub(crate) fn problem(&self) -> Problem {
         let (first_client, clients) = self.who();
@@ -85,7 +79,7 @@ impl Failing {
         addresses.sort();
         addresses.dedup();
         let addresses = addresses.join(", ");
-        let mut reason = self.safe_reason();
+        let mut reason = self.reason();
         if self.more_topics > 0 {
             reason += &format!(
                 "; the same for at least {}",
@@ -446,7 +440,7 @@ mod tests {
             let lasting = Failing {
                 user: "alice".to_owned(),
                 clients: vec![("`id`".into(), [10, 0, 0, 1].into())],
-                reason: "`why`\n".to_owned(),
+                reason: "why".to_owned(),
                 ..Failing::in_topic(cause, "a; `reboot`")
             };
             let problem = lasting.problem();

@@ -38,6 +38,7 @@ use crate::metadata::image::{MetadataImage, TopicImage};
 use crate::metadata::topic_name::{OFFSETS_TOPIC, is_internal};
 use crate::security::{Operation, Resource};
 use crate::telemetry::events::Event;
+use crate::telemetry::problem::audience::Audience;
 use crate::telemetry::problem::fact::Diagnosed;
 use crate::telemetry::problem::{Problem, Subject, wire};
 
@@ -225,9 +226,15 @@ impl Cluster<'_> {
                 });
                 lists.insert(id, list);
             }
-            for Diagnosed { problem, .. } in lists.values_mut().flatten().flatten() {
-                problem.principal.take_if(|_| !self.may_see_records);
-            }
+            let audience = Audience {
+                sees_applications: self.oversees(),
+                sees_principals: self.may_see_records,
+                may_describe_topic: &|topic| self.shows_topic(topic),
+            };
+            lists
+                .values_mut()
+                .flatten()
+                .for_each(|it| audience.filter(it));
             lists
         }
     }

@@ -10,7 +10,7 @@ pub use self::kind::Kind;
 pub use self::list::{Problems, Purpose, RecentProblems};
 use super::events::words::quoted;
 
-#[doc(hidden)]
+pub mod audience;
 pub mod fact;
 mod kind;
 mod list;
@@ -199,6 +199,17 @@ impl Problem {
         Self { is_urgent, ..self }
     }
 
+    /// Evidence, and the detail of what clients use, may quote a client. That must not pass for a command or for another line.
+    /// Every problem passes here when it enters a list, or arrives from another node.
+    fn escaped(mut self) -> Self {
+        let quotes_clients = self.subject.is_private() || matches!(self.subject, Subject::Topic(_));
+        let detail = quotes_clients.then_some(&mut self.detail);
+        for text in self.evidence.iter_mut().chain(detail) {
+            *text = text.replace('`', "'").replace(char::is_control, " ");
+        }
+        self
+    }
+
     /// The advice, with the principal in its command unless a shell could misread that.
     pub fn advice_with_principal(&self) -> String {
         let is_safe = |it: &&String| !it.contains(['\'', '`']) && !it.contains(char::is_control);
@@ -282,6 +293,7 @@ impl From<ListedProblem> for Problem {
             offsets: listed.offsets,
             unlisted: usize::try_from(listed.unlisted).unwrap_or(0),
         }
+        .escaped()
     }
 }
 

@@ -15,8 +15,8 @@ use crate::handlers::{Errors, Handler, ThrottleTime};
 use crate::lock::lock;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
-use crate::telemetry::problem::fact::Diagnosed;
-use crate::telemetry::problem::{Kind, Problem, Subject, wire};
+use crate::telemetry::problem::audience::Audience;
+use crate::telemetry::problem::wire;
 use crate::version::VERSION;
 
 /// Versions 1 and 2 of the OttlaHealth API.
@@ -66,14 +66,21 @@ impl Handler for OttlaProblems {
                 response.error_code = ResponseError::BrokerNotAvailable.code();
                 return response;
             };
-            if !has(Operation::ClusterAction) && !has(Operation::Alter) {
-                hide_applications(&mut problems);
-            }
-            if !has(Operation::ClusterAction) {
-                hide_failing_topics(&mut problems, |topic| {
-                    broker.authorize_quietly(context, Operation::Describe, Resource::Topic(topic))
-                });
-            }
+            let is_node = has(Operation::ClusterAction);
+            let oversees = is_node || has(Operation::Alter);
+            let audience = Audience {
+                sees_applications: oversees,
+                sees_principals: oversees,
+                may_describe_topic: &|topic| {
+                    is_node
+                        || broker.authorize_quietly(
+                            context,
+                            Operation::Describe,
+                            Resource::Topic(topic),
+                        )
+                },
+            };
+            audience.filter(&mut problems);
             (response.problems, response.facts) = wire::encode(problems, version);
         }
         if is_broker && request.lists_problems {
@@ -97,55 +104,5 @@ impl Handler for OttlaProblems {
             }
         }
         response
-    }
-}
-
-fn hide_applications(problems: &mut Vec<Diagnosed>) {
-    for Diagnosed { problem, .. } in problems.iter_mut() {
-        if matches!(problem.kind, Kind::WritesFailing | Kind::ReadsFailing) {
-            // It names the clients.
-            problem.evidence.clear();
-        }
-    }
-    let all = problems.len();
-    problems.retain(|it| !it.problem.subject.is_private() && it.problem.principal.is_none());
-    if problems.len() < all {
-        let text = "not shown: warnings about groups or clients, which need Alter on the cluster";
-        problems.push(Problem::new(Kind::Unchecked, Subject::Node, text).into());
-    }
-}
-
-/// Every reader learns that writes or reads fail, but the topic and the reason only with the right to describe it.
-fn hide_failing_topics(problems: &mut [Diagnosed], may_describe: impl Fn(&str) -> bool) {
-    for one in problems {
-        let (kind, what) = match one.problem.kind {
-            kind @ Kind::WritesFailing => (kind, "writes to"),
-            kind @ Kind::ReadsFailing => (kind, "reads from"),
-            _ => continue,
-        };
-        if matches!(&one.problem.subject, Subject::Topic(name) if !may_describe(name)) {
-            let text = format!("{what} a topic that this user may not describe keep failing");
-            // No topic can have this name.
-            let subject = Subject::Topic("a hidden topic".to_owned());
-            *one = Problem::new(kind, subject, text).into();
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_failing_topic_is_named_only_to_those_who_may_describe_it() {
-        let mut problems = ["payroll", "orders"].map(|name| {
-            let problem = Problem::new(Kind::WritesFailing, Subject::Topic(name.to_owned()), name);
-            Diagnosed::from(problem.with_detail(format!("{name}-0 has no leader")))
-        });
-        hide_failing_topics(&mut problems, |name| name == "orders");
-        let [hidden, shown] = problems.map(|it| it.problem);
-        assert_eq!(hidden.kind, Kind::WritesFailing);
-        assert!(!format!("{hidden:?}").contains("payroll"));
-        assert_eq!(shown.line(), "orders: orders-0 has no leader");
     }
 }

@@ -58,14 +58,17 @@ impl Problems {
         if let Some(listed) = self.room_for(problem) {
             let mut problem = problem.clone();
             complete(&mut problem);
-            listed.push(problem.into());
+            listed.push(problem.escaped().into());
         }
     }
 
     /// As [`Self::add`], for a problem that may have a fact.
     pub fn add_diagnosed(&mut self, diagnosed: Diagnosed) {
         if let Some(listed) = self.room_for(&diagnosed.problem) {
-            listed.push(diagnosed);
+            listed.push(Diagnosed {
+                problem: diagnosed.problem.escaped(),
+                ..diagnosed
+            });
         }
     }
 
@@ -262,6 +265,23 @@ mod tests {
             ["group last is stuck"]
         );
         assert_eq!(list.last().unwrap().unlisted, 5);
+    }
+
+    #[test]
+    fn a_quoted_client_cannot_pass_for_a_command_on_this_node_or_from_another() {
+        let problem = Problem {
+            evidence: vec!["`reboot`".to_owned()],
+            ..Problem::of_group(Kind::GroupStuck, "`reboot`", "is stuck").with_detail("`reboot`\n")
+        };
+        let mut found = empty();
+        found.add(problem.clone());
+        let sent = ottla_protocol::declared::ottla_problems::ListedProblem::from(problem);
+        for problem in [found.into_list().remove(0), sent.into()] {
+            assert!(
+                !(problem.line() + &problem.evidence[0]).contains(['`', '\n']),
+                "{problem:?}"
+            );
+        }
     }
 
     #[test]
