@@ -16,6 +16,7 @@ PAUSE_S = 0.1
 TOPICS: dict[str, dict[str, str]] = {
     "orders": {}, "payments": {}, "compacted": {"cleanup.policy": "compact"}, "small": {"max.message.bytes": "200"},
     "recompressed": {"compression.type": "gzip"}, "tiered": {"remote.storage.enable": "true", "local.retention.ms": "1"},
+    "validated": {"confluent.value.schema.validation": "true"},
 }
 # A client that exceeds its quota, in bytes per second.
 HEAVY_CLIENT, HEAVY_RATE = "heavy", 500.0
@@ -95,6 +96,7 @@ class Load:
         for topic, records in (
             ("orders", session.one_batch(crc=1)), ("orders", session.one_batch(last_offset_delta=3)),
             ("orders", session.one_batch(magic=1)), ("compacted", session.one_batch()), ("small", session.one_batch(b"x" * 300)),
+            ("validated", session.one_batch()),
         ):
             assert session.produce(connection, topic, records)["error_code"], f"{topic} takes what it should reject"
         assert session.fetch(connection, "orders", 1 << 40)["error_code"]

@@ -49,6 +49,7 @@ def live(context: Context) -> Prometheus:
         site = Secured(folder, [USER])
         (folder / "tier").mkdir()
         broker = context.own_broker({**site.properties(), "ottla.http.listener": f"127.0.0.1:{port}", "ottla.http.password": PAGE_PASSWORD,
+                                     "ottla.schema.registry.listener": f"127.0.0.1:{free_port()}",
                                      "ottla.topic.trash.retention.ms": "3600000", "ottla.remote.storage.url": f"file://{folder}/tier",
                                      "remote.log.manager.task.interval.ms": "500", "rlmm.config.remote.log.metadata.topic.num.partitions": "1"})
         prometheus = Prometheus(folder / "prometheus", [f"127.0.0.1:{port}"])

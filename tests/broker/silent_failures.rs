@@ -298,6 +298,37 @@ async fn records_that_expire_at_once_are_noted() {
 }
 
 #[tokio::test]
+async fn a_future_timestamp_that_blocks_retention_is_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let settings = [
+        "log.retention.check.interval.ms=200",
+        "log.initial.task.delay.ms=0",
+    ];
+    let broker = Node::on(OTTLA, dir.path()).with(&settings).started();
+    let mut client = Client::connect(broker.addr()).await;
+    let unlimited = i64::MAX.to_string();
+    let configs = [
+        ("segment.bytes", "1048576"),
+        ("message.timestamp.after.max.ms", &unlimited),
+    ];
+    let large = "x".repeat(600_000);
+    for (topic, first) in [
+        ("punctual", records::batch(&[&large])),
+        ("early", records::at(&[(1 << 43, &large)])),
+    ] {
+        client.create_topic(topic, 1, &configs).await;
+        for batch in [first, records::batch(&[&large])] {
+            assert_eq!(client.produce(topic, 0, batch).await.error_code, 0);
+        }
+    }
+    let status = shows(
+        &broker,
+        &["a timestamp in the future blocks the retention of early-0"],
+    );
+    assert!(!status.contains("retention of punctual"), "{status}");
+}
+
+#[tokio::test]
 async fn a_group_that_lacks_a_partition_is_noted() {
     let dir = tempfile::tempdir().unwrap();
     let broker = Node::on(OTTLA, dir.path()).started();

@@ -552,7 +552,7 @@ impl TopicProduce<'_> {
             && partition.is_ok_and(|partition| partition.is_mirror())
         {
             Some(Cause::ReadOnly)
-        } else if failure.is_of_schema {
+        } else if matches!(failure.refusal, Some((RejectedBatch::Schema, _))) {
             Some(Cause::Schema)
         } else if failure.is_behind_refused || failure.is_lost_race {
             Some(Cause::Routine)

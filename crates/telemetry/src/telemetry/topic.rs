@@ -19,7 +19,7 @@ use super::striped::{Counter, Striped};
 
 const OTHER: &str = "__other__";
 
-/// Why a batch was rejected, as far as Kafka has separate metrics.
+/// Why a batch was rejected, as far as that has a metric of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RejectedBatch {
     /// The checksum is invalid.
@@ -30,6 +30,8 @@ pub enum RejectedBatch {
     OffsetOrSequence,
     /// It has records without a key, and the topic is compacted.
     NoKey,
+    /// A key or a value does not have a schema of its topic.
+    Schema,
 }
 
 /// The counters of a topic.
@@ -40,7 +42,7 @@ pub struct TopicCounters {
     failed_produce_requests: AtomicU64,
     failed_fetch_requests: AtomicU64,
     conversions: AtomicU64,
-    rejections: [AtomicU64; 4],
+    rejections: [AtomicU64; 5],
     share_fetch_requests: AtomicU64,
     failed_share_fetch_requests: AtomicU64,
     share_acknowledgement_requests: AtomicU64,
@@ -171,6 +173,7 @@ impl TopicCounters {
                 rejected(RejectedBatch::OffsetOrSequence),
             ),
             (Name::NoKeyCompactedTopic, rejected(RejectedBatch::NoKey)),
+            (Name::SchemaRejectedBatches, rejected(RejectedBatch::Schema)),
             (Name::TotalShareFetchRequests, &self.share_fetch_requests),
             (
                 Name::FailedShareFetchRequests,
@@ -259,7 +262,7 @@ impl OwnWrites {
 }
 
 /// Number of series per topic.
-const SERIES: usize = 17;
+const SERIES: usize = 18;
 
 /// The counters of all topics.
 #[derive(Debug)]

@@ -37,8 +37,6 @@ pub(super) struct Failure {
     pub(super) is_lost_race: bool,
     /// It only has to wait for an earlier batch of its producer.
     pub(super) is_behind_refused: bool,
-    /// A record does not have a schema of its topic.
-    pub(super) is_of_schema: bool,
     /// The batch may be valid, although the error code says otherwise.
     pub(super) is_of_broker: bool,
     /// That may change when the registry has caught up.
@@ -76,7 +74,6 @@ impl From<ResponseError> for Failure {
             no_space: false,
             is_lost_race: false,
             is_behind_refused: false,
-            is_of_schema: false,
             is_of_broker: false,
             may_be_new_schema: false,
             log_start_offset: None,

@@ -17,6 +17,7 @@ use crate::broker::Broker;
 use crate::broker::known_schemas::KnownSchemas;
 use crate::client::schema_decoder::Side;
 use crate::config::schema_validation::SchemaValidation;
+use crate::telemetry::topic::RejectedBatch;
 
 /// How long a request waits for the registry to catch up.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
@@ -173,7 +174,7 @@ impl SchemaCheck<'_> {
                     .unwrap_or_default();
                 Failure {
                     record_errors: errors,
-                    is_of_schema: true,
+                    refusal: Some((RejectedBatch::Schema, 1)),
                     may_be_new_schema: is_unregistered,
                     ..Failure::with_message(ResponseError::InvalidRecord, first)
                 }

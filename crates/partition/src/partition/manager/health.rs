@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla_config::key_name;
-use ottla_protocol::ids::TopicPartition;
+use ottla_protocol::ids::{Timestamp, TopicPartition};
 use ottla_storage::scrub::Damage;
 
 use super::PartitionManager;
@@ -20,11 +20,13 @@ use crate::partition::log_dirs::LogDirState;
 use crate::partition::replica_context::ReplicaContext;
 use crate::partition::topic::Topic;
 use crate::telemetry::disk::Space;
-use crate::telemetry::events::words::first_of;
+use crate::telemetry::events::words::{first_of, rough_span};
 use crate::telemetry::problem::{Kind, Problem, Problems, Subject};
 
 /// A shorter `retention.ms` is probably in the wrong unit, or left over from emptying a topic.
 const SHORT_RETENTION: Duration = Duration::from_secs(60);
+/// A timestamp may be this far ahead, ms. It is the default of `message.timestamp.after.max.ms`.
+const TOLERATED_AHEAD_MS: i64 = 3_600_000;
 /// How long records that no replica has are listed as lost.
 const LOSS_LISTED_FOR: Duration = Duration::from_secs(24 * 3600);
 
@@ -131,6 +133,33 @@ impl PartitionManager {
         };
         let problem = Problem::new(Kind::RetentionFailing, subject, text);
         self.note_until_next_check(problem.with_detail(error.to_string()));
+    }
+
+    /// List a partition whose oldest segment has a timestamp in the future. That also keeps all later segments.
+    pub(super) fn check_future_timestamp(&self, partition: &Partition, now: Timestamp) {
+        let reader = partition.reader();
+        let (first, active) = reader.first_and_active_base();
+        let rules = partition.rules();
+        if first == active
+            || !rules.log.delete
+            || rules.log.retention_ms < 0
+            || !partition.assignment().is_leader()
+        {
+            return;
+        }
+        let ahead = reader
+            .segment_times(first)
+            .map(|(newest, _)| newest.0.saturating_sub(now.0));
+        if let Ok(ahead_ms @ TOLERATED_AHEAD_MS..) = ahead {
+            let text = format!(
+                "a timestamp in the future blocks the retention of {}",
+                partition.id
+            );
+            let problem = Problem::new(Kind::RetentionFailing, Subject::Partition(partition.id.to_string()), text)
+                .with_detail(format!("the segment at offset {first} has a record that is {} ahead", rough_span(ahead_ms)))
+                .with_advice("Set retention.bytes or delete that segment's records, and lower the topic's message.timestamp.after.max.ms.");
+            self.note_until_next_check(problem);
+        }
     }
 
     /// A retention check has deleted all records of a partition, among them some that were written since the last check.

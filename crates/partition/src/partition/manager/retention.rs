@@ -67,6 +67,7 @@ impl PartitionManager {
                     );
                     partition.suspect(reader.local_start_offset());
                 }
+                self.check_future_timestamp(partition, now);
                 let end = partition.offsets().high_watermark;
                 let has_grown = partition.checked_end.swap(end.0, Ordering::Relaxed) < end.0;
                 let is_emptied = before.0 < end && reader.log_start_offset() >= end;
