@@ -130,7 +130,7 @@ groups:
           description: "Their disk returned an error; the partitions on them are offline on this broker."
           runbook: docs/troubleshooting.md#a-disk-has-failed
       - alert: OttlaRecordsLost
-        expr: max without (kind, subject) (label_replace(ottla_problems{kind="records_lost"}, "path", "$1", "subject", "(.*)")) > 0
+        expr: max without (kind, subject) (label_replace(ottla_problems{kind="records_lost", severity!="muted"}, "path", "$1", "subject", "(.*)")) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.path }} on {{ $labels.instance }} may lack acknowledged records"
@@ -175,7 +175,7 @@ groups:
           description: "Free space is below ottla.disk.reserve.bytes. Consumers are not affected. Producers can continue once there is enough space."
           runbook: docs/troubleshooting.md#a-disk-is-full
       - alert: OttlaDiskSpaceLow
-        expr: max without (kind, subject) (label_replace(ottla_problems{kind="disk_low"}, "path", "$1", "subject", "(.*)")) > 0
+        expr: max without (kind, subject) (label_replace(ottla_problems{kind="disk_low", severity!="muted"}, "path", "$1", "subject", "(.*)")) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -198,18 +198,26 @@ pub fn assess(cluster: &ClusterState) -> Vec<Finding> {
             `ottla cluster rebalance --cancel` only removes them";
         add(Kind::ThrottlesLeft, text.to_owned());
     }
+    for finding in &mut findings {
+        cluster.mutes.apply(&mut finding.problem);
+    }
     findings
 }
 
 /// How many of the findings are shown only on request, in words.
 pub fn count_quiet(findings: &[Finding]) -> Option<String> {
-    let notes = findings
-        .iter()
-        .filter(|it| it.problem.severity == Severity::Note);
-    let count = notes.fold(0_usize, |sum, it| {
-        sum.saturating_add(it.problem.unlisted.max(1))
-    });
-    (count > 0).then(|| counted(count, "note"))
+    let parts =
+        [(Severity::Note, "note"), (Severity::Muted, "muted finding")].map(|(severity, noun)| {
+            let all = findings.iter().filter(|it| it.problem.severity == severity);
+            let count = all.fold(0_usize, |sum, it| {
+                sum.saturating_add(it.problem.unlisted.max(1))
+            });
+            (count > 0).then(|| counted(count, noun))
+        });
+    parts
+        .into_iter()
+        .flatten()
+        .reduce(|notes, muted| format!("{notes} and {muted}"))
 }
 
 fn of_moves(cluster: &ClusterState) -> Option<Finding> {

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use self::problem::fact::Diagnosed;
+use self::problem::mutes::Mutes;
 use self::problem::node_refusals::NodeRefusals;
 use self::problem::own_failures::OwnFailures;
 use self::problem::{Problem, Problems, Purpose, RecentProblems};
@@ -60,6 +61,11 @@ pub use waiting::WaitingMetrics;
 pub trait Collect: Send + Sync {
     /// Writes the samples.
     fn collect(&self, page: &mut Page);
+
+    /// What operators have muted, if this source knows it.
+    fn mutes(&self) -> Option<Mutes> {
+        None
+    }
 
     /// Adds what is wrong with the part of the node that it knows.
     #[doc(hidden)]
@@ -251,6 +257,11 @@ impl Telemetry {
 
     fn find_problems(&self, purpose: Purpose) -> Problems {
         let mut found = Problems::new(purpose, self.clock.now(), self.clock.monotonic());
+        let collectors = lock(&self.collectors).clone();
+        found.mutes = collectors
+            .iter()
+            .find_map(|it| it.mutes())
+            .unwrap_or_default();
         self.health.find_problems(&mut found);
         self.recent_problems
             .find(SystemClock.monotonic(), &mut found);
@@ -260,7 +271,6 @@ impl Telemetry {
         for failure in self.own_failures.lasting(found.monotonic) {
             found.add_diagnosed(failure);
         }
-        let collectors = lock(&self.collectors).clone();
         for collector in collectors {
             collector.find_problems(&mut found);
         }

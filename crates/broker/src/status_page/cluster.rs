@@ -10,11 +10,7 @@ use ottla_protocol::declared::ottla_diagnosis::{OttlaDiagnosisRequest, OttlaDiag
 use ottla_protocol::declared::ottla_status::{
     GroupStatus, OffsetStatus, OttlaStatusRequest, PartitionStatus,
 };
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex};
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::offset_fetch_request::{
-    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
-};
+use ottla_protocol::ids::{BrokerId, PartitionIndex};
 
 use super::event_exchange::{Asked, EventExchange};
 use super::events::Events;
@@ -27,7 +23,6 @@ use super::stuck_group::Answer;
 use super::table::ROWS;
 use super::topics::{Retention, TopicRow};
 use super::visitor::Visitor;
-use crate::broker::stalled_partitions::MAX_STALLS;
 use crate::cluster_health::{
     BrokerState, ClusterState, Controllers, ExpiredRecords, PartitionState, Standing, TopicState,
     replica_counts,
@@ -40,6 +35,7 @@ use crate::security::{Operation, Resource};
 use crate::telemetry::events::Event;
 use crate::telemetry::problem::audience::Audience;
 use crate::telemetry::problem::fact::Diagnosed;
+use crate::telemetry::problem::mutes::{MUTES, Mutes};
 use crate::telemetry::problem::{Problem, Subject, wire};
 
 /// The cluster as this node can see it. All methods may block.
@@ -295,6 +291,15 @@ impl Cluster<'_> {
         answers.collect()
     }
 
+    pub(super) fn mutes(&self) -> Mutes {
+        let broker = self.reader.broker;
+        let layers = broker.metadata().layers(&self.image, &());
+        Mutes::parse(
+            layers.dynamic(MUTES).next().unwrap_or_default(),
+            broker.now(),
+        )
+    }
+
     /// The brokers and the topics, as far as the metadata tells.
     pub(super) fn state(&self) -> ClusterState {
         let topics = self.topics();
@@ -317,6 +322,7 @@ impl Cluster<'_> {
             brokers: brokers.collect(),
             topics,
             moving: partitions.filter(|(_, it)| it.is_reassigning()).count(),
+            mutes: self.mutes(),
             ..ClusterState::default()
         }
     }

@@ -1,20 +1,13 @@
 //! Adds to the list of problems (`telemetry/problem.rs`) the snapshot of `diagnosis.rs`, the failing clients, and what the
 //! settings, the metadata and the recent events show. None of that waits for a coordinator, a log or another node.
 
-use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
-
-use ottla_protocol::declared::ottla_status::{GroupStatus, OttlaStatusRequest};
 
 use super::cluster::Cluster;
-use super::group_troubles;
 use super::peers::Pending;
 use super::{Pages, deleted_internal_topic, flapping, removed_listeners};
 use crate::broker::Broker;
-use crate::broker::recent_changes::RecentChanges;
 use crate::cluster_health::{Controllers, assess};
-use crate::computation::spawn;
 use crate::config::sasl::external_logins::GROUPS_CLAIM;
 use crate::config::{BrokerConfig, schema_validation};
 use crate::lock::lock;
@@ -24,6 +17,7 @@ use crate::metadata::{internal_topic, topic_validation};
 use crate::security::authorizer::AclParts;
 use crate::telemetry::events::EventLog;
 use crate::telemetry::events::words::first_of;
+use crate::telemetry::problem::mutes::Mutes;
 use crate::telemetry::problem::{Kind, Problem, Problems, Purpose, Severity, Subject, named};
 use crate::telemetry::{Collect, Page};
 
@@ -41,6 +35,11 @@ pub(super) struct LastScrape {
 
 impl Collect for Pages {
     fn collect(&self, _: &mut Page) {}
+
+    fn mutes(&self) -> Option<Mutes> {
+        let broker = self.broker.upgrade()?;
+        Some(self.cluster(&broker, false).mutes())
+    }
 
     fn find_problems(&self, found: &mut Problems) {
         let Some(broker) = self.broker.upgrade() else {

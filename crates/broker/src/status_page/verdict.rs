@@ -261,6 +261,7 @@ pub(super) fn list(lines: &[Line]) -> Html {
 fn item(line: &Line) -> Html {
     html! {
         li class=[line.is_urgent.then_some("bad")] {
+            @if line.severity == Severity::Muted { "Muted: " }
             strong data-kind=(line.kind.name()) { (with_commands(&line.what)) } " "
             @if !line.groups.is_empty() { (groups(&line.groups)) ". " }
             (with_commands(&line.advice))
@@ -316,9 +317,7 @@ fn details(line: &Line) -> Html {
 
 #[cfg(test)]
 mod tests {
-    use ottla_protocol::declared::ottla_status::{
-        DirectoryStatus, NodeProblem, NodeStatus, OttlaStatusResponse,
-    };
+    use ottla_protocol::declared::ottla_status::{NodeStatus, OttlaStatusResponse};
 
     use super::*;
     use crate::cluster_health::{BrokerState, PartitionState, TopicState};

@@ -195,6 +195,51 @@ async fn evidence_and_notes_are_shown_only_on_request() {
     node.broker.stop().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_muted_warning_is_only_counted_until_it_is_unmuted() {
+    let node = Node::start(&[]).await;
+    for group in ["etl-1", "billing"] {
+        let problem = Problem::of_group(Kind::GroupStuck, group, "is planted");
+        node.broker
+            .telemetry()
+            .add(Arc::new(Planted(Mutex::new(Some(problem)))));
+    }
+    assert_eq!(node.ottla("cluster mute disk_full --for 1h").await.0, 2);
+    assert_eq!(
+        node.ottla("cluster mute group_stuck etl-* --for 1h")
+            .await
+            .0,
+        0
+    );
+    let short = node.ottla("cluster status").await.1;
+    assert!(
+        short.contains("billing") && short.contains("1 muted finding") && !short.contains("etl-1"),
+        "{short}"
+    );
+    assert!(
+        node.ottla("cluster status -v")
+            .await
+            .1
+            .contains("muted: group etl-1")
+    );
+    let (page, metrics) = node.pages().await;
+    assert!(page.contains("Details: 1 muted finding"), "{page}");
+    for severity in ["muted", "warning"] {
+        let series = format!("kind=\"group_stuck\",severity=\"{severity}\",subject=\"\"}} 1\n");
+        assert!(metrics.contains(&series), "{series}");
+    }
+    let cancel = "cluster mute group_stuck etl-* --cancel";
+    assert_eq!(node.ottla(cancel).await.0, 0);
+    assert!(
+        node.ottla("cluster status")
+            .await
+            .1
+            .contains("warning: group etl-1")
+    );
+    assert_ne!(node.ottla(cancel).await.0, 0);
+    node.broker.stop().await.unwrap();
+}
+
 /// Each kind has a row in the manual, which names its alert. Only notes have none.
 #[test]
 fn every_kind_is_in_the_manual_and_has_an_alert() {
@@ -224,7 +269,7 @@ fn every_kind_is_in_the_manual_and_has_an_alert() {
         let general = match severity {
             Severity::Problem => "OttlaProblem",
             Severity::Warning => "OttlaWarning",
-            Severity::Unknown | Severity::Note => continue,
+            Severity::Unknown | Severity::Note | Severity::Muted => continue,
         };
         let left_out = rule(general).unwrap().split("kind!~\"").nth(1).unwrap();
         let is_left_out = left_out

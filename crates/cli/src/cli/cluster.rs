@@ -21,6 +21,7 @@ pub(super) mod events;
 mod give_up_disk;
 pub(super) mod layout;
 mod min_insync_replicas;
+mod mute;
 mod reassignment;
 mod rebalance;
 mod replicate;
@@ -43,6 +44,13 @@ pub(super) enum ClusterCommand {
         /// Also show evidence, consequences and notes, and always the brokers and controllers
         #[arg(short, long)]
         verbose: bool,
+    },
+    /// Hide a warning or a note from the status and its alerts for a while
+    Mute {
+        #[command(flatten)]
+        common: Common,
+        #[command(flatten)]
+        what: mute::MuteArgs,
     },
     /// Show recent events: who changed what, why groups rebalanced, and node state changes
     Events {
@@ -170,6 +178,7 @@ impl ClusterCommand {
             Self::Demote { cancel, .. } => !cancel,
             Self::Unregister { .. } | Self::Scrub { .. } => true,
             Self::Status { .. }
+            | Self::Mute { .. }
             | Self::Events { .. }
             | Self::Clients { .. }
             | Self::Config { .. }
@@ -181,6 +190,7 @@ impl ClusterCommand {
 /// Runs the subcommand.
 pub(super) fn run(command: &ClusterCommand) -> Exit {
     let (ClusterCommand::Status { common, .. }
+    | ClusterCommand::Mute { common, .. }
     | ClusterCommand::Events { common }
     | ClusterCommand::Clients { common, .. }
     | ClusterCommand::Scrub { common, .. }
@@ -207,6 +217,7 @@ async fn run_with(
 ) -> Result<Exit, CommandError> {
     match command {
         ClusterCommand::Status { verbose, .. } => status::run(&client, json, *verbose).await,
+        ClusterCommand::Mute { what, .. } => mute::run(&client, what, json).await,
         ClusterCommand::Events { .. } => events::run(&client, json).await,
         ClusterCommand::Clients { topic, .. } => {
             clients::run(&client, topic.as_deref(), json).await

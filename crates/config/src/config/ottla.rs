@@ -139,6 +139,9 @@ config_keys! {
         /// Brokers that should not be preferred leaders. It takes effect only as a cluster-wide dynamic config, which
         /// `ottla cluster demote` sets.
         List "ottla.demoted.brokers" = "", ClusterWide, Any, Applied;
+        /// Muted warnings and notes of the status, each as `KIND:UNTIL:SUBJECT`. It takes effect only as a dynamic
+        /// config, which `ottla cluster mute` sets.
+        List "ottla.status.mutes" = "", ClusterWide, Any, Applied;
         /// What happens to expired records, in topics that do not set the config of the same name: `kafka`, `strict` or
         /// the deprecated `grace`.
         String "ottla.retention.mode" = "kafka", ClusterWide, OneOf(&["grace", "strict", "kafka"]), Applied;

@@ -6,7 +6,7 @@ use super::{
     About, ClusterState, Finding, Harm, Severity, Standing, assess, listed, named_brokers,
     refusals, replication, symptoms,
 };
-use crate::telemetry::events::words::{counted, first_of};
+use crate::telemetry::events::words::counted;
 use crate::telemetry::problem::{Kind, Problem, Subject, named};
 
 /// More findings of one kind than this are one cause.
@@ -100,7 +100,7 @@ pub fn explain(cluster: &ClusterState) -> Vec<Cause> {
     causes.extend(replication::causes(&mut findings));
     causes.extend(of_partitions(&mut findings));
     // Notes must not make the warnings of their kind fold.
-    let class = |it: &Finding| (it.problem.kind, it.problem.severity == Severity::Note);
+    let class = |it: &Finding| (it.problem.kind, it.problem.severity.max(Severity::Unknown));
     while let Some(first @ (kind, _)) = findings.first().map(class) {
         let alike: Vec<_> = findings.extract_if(.., |it| class(it) == first).collect();
         let have_advice = alike.iter().any(|it| it.problem.advice != kind.advice());

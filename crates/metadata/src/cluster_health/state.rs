@@ -7,6 +7,7 @@ use ottla_storage::TailKind;
 use super::{Controllers, NAMED, TIER_MAP, with_rest};
 use crate::metadata::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use crate::telemetry::problem::fact::{Diagnosed, Fact};
+use crate::telemetry::problem::mutes::Mutes;
 use crate::telemetry::problem::{Kind, Problem, Subject, outsider};
 
 /// This many replicas are enough for `__remote_log_metadata`, however many a tiered topic has.
@@ -29,6 +30,8 @@ pub struct ClusterState {
     pub unchecked: Vec<String>,
     /// Whether the user may not describe the cluster. Then it can have faults that are not seen.
     pub is_hidden: bool,
+    /// For what is found between the brokers. Each has muted its own problems.
+    pub mutes: Mutes,
 }
 
 /// A broker.

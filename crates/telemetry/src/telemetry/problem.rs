@@ -14,6 +14,7 @@ pub mod audience;
 pub mod fact;
 mod kind;
 mod list;
+pub mod mutes;
 pub mod node_refusals;
 #[doc(hidden)]
 pub mod outsider;
@@ -39,10 +40,18 @@ pub enum Severity {
     Unknown,
     /// Good to know.
     Note,
+    /// A warning or a note that an operator has muted.
+    Muted,
 }
 
 impl Severity {
-    const ALL: [Self; 4] = [Self::Problem, Self::Warning, Self::Unknown, Self::Note];
+    const ALL: [Self; 5] = [
+        Self::Problem,
+        Self::Warning,
+        Self::Unknown,
+        Self::Note,
+        Self::Muted,
+    ];
 
     /// Whether it is shown only on request.
     pub fn is_quiet(self) -> bool {
@@ -56,6 +65,7 @@ impl Severity {
             Self::Warning => "warning",
             Self::Unknown => "unknown",
             Self::Note => "note",
+            Self::Muted => "muted",
         }
     }
 }

@@ -21,6 +21,7 @@ use crate::cli::table::Table;
 use crate::cli::visibility;
 use crate::client::other_listeners::OtherListeners;
 use crate::client::{Client, ClientError, Move, check};
+use crate::clock::{Clock, SystemClock};
 pub(in crate::cli) use crate::cluster_health::MAX_LAG_MS;
 use crate::cluster_health::{
     BrokerState, ClusterState, Controllers, DefaultReplicas, DeletionSettings, PartitionState,
@@ -29,6 +30,7 @@ use crate::cluster_health::{
 use crate::computation::in_order::InOrder;
 use crate::config::topic::REMOTE_STORAGE_ENABLE;
 use crate::telemetry::problem::Kind;
+use crate::telemetry::problem::mutes::{MUTES, Mutes};
 use brokers::{Report, is_not_allowed};
 
 mod brokers;
@@ -442,6 +444,9 @@ impl Status {
             if broker.standing.is_reached() {
                 let connection = client.broker(BrokerId(broker.id)).await?;
                 let configs = configs::of(&connection, BROKER, &broker.id.to_string()).await?;
+                if let Some(mutes) = configs::value(&configs, MUTES) {
+                    self.cluster.mutes = Mutes::parse(mutes, SystemClock.now());
+                }
                 let value = |key| configs::value(&configs, key)?.parse().ok();
                 let values = DefaultReplicas::KEYS.map(|key| value(key).unwrap_or(0));
                 self.cluster.default_replicas.add(values);

@@ -9,6 +9,7 @@ use std::time::Duration;
 use ottla_protocol::ids::Timestamp;
 
 use super::fact::Diagnosed;
+use super::mutes::Mutes;
 use super::{Kind, Problem, Severity, Subject};
 use crate::clock::{Clock, SystemClock};
 use crate::lock::lock;
@@ -35,6 +36,8 @@ pub struct Problems {
     pub purpose: Purpose,
     pub now: Timestamp,
     pub monotonic: Duration,
+    /// They apply to the problems that are added from now on.
+    pub mutes: Mutes,
     /// The first problems of each kind and severity, and the number of the others.
     by_kind: BTreeMap<(Kind, Severity), (Vec<Diagnosed>, usize)>,
 }
@@ -45,6 +48,7 @@ impl Problems {
             purpose,
             now,
             monotonic,
+            mutes: Mutes(Vec::new()),
             by_kind: BTreeMap::new(),
         }
     }
@@ -55,32 +59,41 @@ impl Problems {
 
     /// As [`Self::add`], for a kind of which there can be very many. Only those that are listed are copied and completed.
     pub fn add_with(&mut self, problem: &Problem, complete: impl FnOnce(&mut Problem)) {
-        if let Some(listed) = self.room_for(problem) {
+        if self.has_room_for(problem) {
             let mut problem = problem.clone();
             complete(&mut problem);
-            listed.push(problem.escaped().into());
+            self.list(problem.into());
         }
     }
 
     /// As [`Self::add`], for a problem that may have a fact.
     pub fn add_diagnosed(&mut self, diagnosed: Diagnosed) {
-        if let Some(listed) = self.room_for(&diagnosed.problem) {
-            listed.push(Diagnosed {
-                problem: diagnosed.problem.escaped(),
-                ..diagnosed
-            });
+        if self.has_room_for(&diagnosed.problem) {
+            self.list(diagnosed);
         }
     }
 
-    /// The list to which a problem belongs. If that is full, the problem is counted instead.
-    fn room_for(&mut self, problem: &Problem) -> Option<&mut Vec<Diagnosed>> {
-        let (listed, others) = self
+    /// If there is none, the problem is counted.
+    fn has_room_for(&mut self, problem: &Problem) -> bool {
+        let severity = if self.mutes.cover(problem) {
+            Severity::Muted
+        } else {
+            problem.severity
+        };
+        let (listed, others) = self.by_kind.entry((problem.kind, severity)).or_default();
+        let has_room = listed.len() < PER_KIND;
+        *others += usize::from(!has_room);
+        has_room
+    }
+
+    fn list(&mut self, Diagnosed { problem, fact }: Diagnosed) {
+        let mut problem = problem.escaped();
+        self.mutes.apply(&mut problem);
+        let (listed, _) = self
             .by_kind
             .entry((problem.kind, problem.severity))
             .or_default();
-        let has_room = listed.len() < PER_KIND;
-        *others += usize::from(!has_room);
-        has_room.then_some(listed)
+        listed.push(Diagnosed { problem, fact });
     }
 
     /// Add the limits that are reached, or nearly so, among those that `write` writes to a page of metrics.
@@ -123,6 +136,7 @@ impl Problems {
                 let rest = Problem::new(kind, Subject::Node, format!("further {}", kind.summary()));
                 let rest = Problem {
                     severity,
+                    is_urgent: rest.is_urgent && severity != Severity::Muted,
                     unlisted: others,
                     ..rest
                 };

@@ -1,0 +1,100 @@
+//! `ottla cluster mute`: takes a warning or a note out of the status for a while.
+
+use std::time::Duration;
+
+use clap::Args;
+use ottla_protocol::ids::Timestamp;
+use serde_json::json;
+
+use crate::cli::configs::{self, BROKER};
+use crate::cli::connect::CommandError;
+use crate::cli::exit::Exit;
+use crate::cli::table::report;
+use crate::client::Client;
+use crate::clock::{Clock, SystemClock};
+use crate::config::units;
+use crate::telemetry::events::words::{quoted, rough_span};
+use crate::telemetry::problem::Kind;
+use crate::telemetry::problem::mutes::{MUTES, Mute, Mutes};
+
+#[derive(Args, Debug)]
+pub(in crate::cli) struct MuteArgs {
+    /// Kind of warning or note, such as group_stuck. `ottla cluster status --json` shows kinds and subjects
+    #[arg(value_parser = kind)]
+    kind: Kind,
+    /// Subject of the entry, which for a failing client is its client id. A trailing * matches any suffix
+    #[arg(default_value = "*", value_parser = subject)]
+    subject: String,
+    /// How long to mute it, such as 2h or 30d
+    #[arg(long = "for", value_name = "DURATION", value_parser = units::duration, required_unless_present = "cancel")]
+    duration: Option<Duration>,
+    /// Remove this mute
+    #[arg(long, conflicts_with = "duration")]
+    cancel: bool,
+}
+
+fn kind(name: &str) -> Result<Kind, &'static str> {
+    match Kind::ALL.iter().find(|it| it.name() == name) {
+        Some(kind) if Mutes::can_mute(*kind) => Ok(*kind),
+        Some(_) => Err("only warnings and notes can be muted"),
+        None => Err("there is no such kind; docs/problems.md lists them"),
+    }
+}
+
+fn subject(name: &str) -> Result<String, &'static str> {
+    if name.contains(',') || name.trim_end() != name {
+        return Err("it cannot have a comma or end in a space, so end it with * before that");
+    }
+    Ok(name.to_owned())
+}
+
+pub(super) async fn run(
+    client: &Client,
+    args: &MuteArgs,
+    json: bool,
+) -> Result<Exit, CommandError> {
+    let connection = client.any().await?;
+    let defaults = configs::of(&connection, BROKER, "").await?;
+    let value = configs::value(&defaults, MUTES);
+    if value.is_none() && defaults.iter().any(|it| &*it.name == MUTES) {
+        let what = format!("this broker does not know {MUTES}, so upgrade it or ask another one");
+        return Err(CommandError::Config(what));
+    }
+    let now = SystemClock.now();
+    let mut mutes = Mutes::parse(value.unwrap_or_default(), now);
+    let kind = args.kind.name();
+    let what = format!("{kind} for {}", quoted(&args.subject));
+    let earlier = mutes
+        .0
+        .extract_if(.., |it| it.kind == kind && it.subject == args.subject)
+        .count();
+    if args.cancel && earlier == 0 {
+        return Err(CommandError::Config(format!(
+            "{what} is not muted; `ottla cluster config` shows the mutes"
+        )));
+    }
+    let ms = args
+        .duration
+        .map(|it| i64::try_from(it.as_millis()).unwrap_or(i64::MAX));
+    let until = ms.map(|it| now.0.saturating_add(it));
+    mutes.0.extend(until.map(|until| Mute {
+        kind: kind.to_owned(),
+        until: Timestamp(until),
+        subject: args.subject.clone(),
+    }));
+    let change = (
+        MUTES.to_owned(),
+        (!mutes.0.is_empty()).then(|| mutes.to_string()),
+    );
+    configs::alter(&connection, BROKER, &[(String::new(), vec![change])]).await?;
+    let line = match ms {
+        Some(ms) => format!("muted {what}, expiring in {}", rough_span(ms)),
+        None => format!("unmuted {what}"),
+    };
+    report(
+        json,
+        &json!({"kind": kind, "subject": args.subject, "untilMs": until}),
+        &line,
+    )?;
+    Ok(Exit::Success)
+}
