@@ -3,6 +3,7 @@
 import itertools
 import json
 import os
+import re
 import subprocess
 import sys
 import time
@@ -18,6 +19,8 @@ HERE = Path(__file__).resolve().parent
 SUITE = Suite("health-soak", "confluent-kafka, Java")
 SUITES = [SUITE]
 MINUTES = float(os.environ.get("HEALTH_SOAK_MINUTES", "60"))
+# Long enough for the second commit of the sink.
+PATTERN_MINUTES = 12
 # The time between two status calls, between two restarts of consumers, and for which a node stays down.
 STATUS_PAUSE_S, RESTART_PAUSE_S, DOWNTIME_S = 2, 15, 5
 # What is true while a node restarts, and how long it may outlast the restart.
@@ -119,15 +122,41 @@ class Operator:
         self.excused_until = time.monotonic() + AFTERMATH_S
 
 
+def start_cluster(context: Context) -> tuple[Operator, str]:
+    """Also returns the bootstrap servers."""
+    if context.brokers.external or context.options.broker == "kafka":
+        raise Skip("is about Ottla's status")
+    settings = {**REPLICATED, "offsets.topic.replication.factor": "3", "auto.create.topics.enable": "true"}
+    voters = Voters(context, dict.fromkeys(VOTERS, settings), short_sessions=False).start()
+    operator = Operator(voters)
+    for topic in ("orders", "payments"):
+        operator.run("topic", "create", topic, "--partitions", "6").check_returncode()
+    return operator, ",".join(voters.bootstraps())
+
+
+@SUITE.case
+def healthy_patterns_leave_the_status_empty(context: Context) -> None:
+    """Sinks, jobs, probes and the other applications of patterns.py run without a restart of a node, which would reset their history."""
+    operator, bootstrap = start_cluster(context)
+    operator.run("topic", "create", "flags", "--config", "cleanup.policy=compact").check_returncode()
+    python = tools.python(tools.ROOT / "clients/confluent-kafka")
+    applications = [Application(context, "shop", librdkafka(bootstrap, "orders", "client.id=shop")),
+                    Application(context, "patterns", [str(python), str(HERE / "patterns.py"), bootstrap])]
+    end = time.monotonic() + min(MINUTES, PATTERN_MINUTES) * 60
+    while time.monotonic() < end:
+        operator.watch(RESTART_PAUSE_S)
+        short = operator.run("cluster", "status").stdout
+        assert short.startswith("clients can read and write\n") and not re.search(r"^(problem|warning|note):", short, re.MULTILINE), short
+        for application in applications:
+            application.check_running()
+    print(f"{operator.calls} status calls; notes: {dict(operator.notes)}", file=sys.stderr)
+    assert not operator.warnings, dict(operator.warnings)
+
+
 @SUITE.case
 def rolling_restarts_raise_no_false_warning(context: Context) -> None:
     """About once a minute, a node and three consumers are restarted. Notes are printed, because a busy machine makes some true."""
-    if context.brokers.external or context.options.broker == "kafka":
-        raise Skip("is about Ottla's status")
-    voters = Voters(context, dict.fromkeys(VOTERS, {**REPLICATED, "offsets.topic.replication.factor": "3"}), short_sessions=False).start()
-    operator, bootstrap = Operator(voters), ",".join(voters.bootstraps())
-    for topic in ("orders", "payments"):
-        operator.run("topic", "create", topic, "--partitions", "6").check_returncode()
+    operator, bootstrap = start_cluster(context)
     producers, consumers = start_producers(context, bootstrap), start_consumers(context, bootstrap)
     next_consumer, next_node = itertools.cycle(consumers), itertools.cycle(VOTERS)
     end, rounds = time.monotonic() + MINUTES * 60, 0
