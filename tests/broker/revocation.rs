@@ -139,6 +139,11 @@ fn a_user_with_both_mechanisms_changes_its_own_password_and_removes_itself() {
     for bits in [256, 512] {
         assert!(run(bits, "old", "user list").is_err() && run(bits, "new", "user list").is_ok());
     }
+    run(256, "new", "user add second").unwrap();
+    let users = run(256, "new", "user list").unwrap();
+    let second = users.lines().find(|line| line.starts_with("second"));
+    assert!(second.unwrap().ends_with(" SCRAM-SHA-256"), "{users}");
+    run(256, "new", "user remove second").unwrap();
     assert_eq!(
         run(256, "new", "user remove admin").unwrap().trim(),
         "removed admin"

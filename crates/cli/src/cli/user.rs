@@ -42,8 +42,9 @@ pub(super) enum UserCommand {
     Add {
         #[command(flatten)]
         common: Common,
-        /// SCRAM mechanism that the user's clients authenticate with; SCRAM-SHA-512 for a new user. The password also
-        /// changes for every mechanism that the user already has
+        /// SCRAM mechanism that the user's clients authenticate with; by default, a new user gets the one that
+        /// this command logs in with, or else SCRAM-SHA-512. The password also changes for every mechanism that the
+        /// user already has
         #[arg(short, long, value_enum, ignore_case = true)]
         mechanism: Option<Mechanism>,
         /// Use a node's properties file instead of authenticating, for example to create the first user. A single node
@@ -155,7 +156,14 @@ fn upsertions(
     existing: &[i8],
     client: &ClientConfig,
 ) -> Vec<AlterUserScramCredentialsRequest> {
-    let mut codes = mechanisms_to_set(existing, new.mechanism);
+    // The listener may offer no other mechanism than the one that this command has logged in with.
+    let is_used = |code: &i8| {
+        let mut login = client.credentials.iter();
+        login.any(|it| it.mechanism.name() == mechanism_name(*code))
+    };
+    let used = MECHANISMS.into_iter().find(is_used);
+    let asked = new.mechanism.or(used.filter(|_| existing.is_empty()));
+    let mut codes = mechanisms_to_set(existing, asked);
     codes.sort_by_key(|code| is_own(client, &new.user, *code));
     let request = |code| {
         salted_upsertion(
