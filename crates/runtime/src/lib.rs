@@ -4,7 +4,6 @@
 //!
 //! | Module | Content |
 //! |---|---|
-//! | `aws` | AWS credentials, and the HTTP client that fetches them |
 //! | `shutdown` | the shutdown signal |
 //! | `expression` | regular expressions from clients |
 //! | `computation` | long computations, during which another thread takes over the runtime's tasks; one copy of the code that starts tasks; sorted lists; waking tasks from other threads |
@@ -12,8 +11,6 @@
 //! | `platform` | the calls for sockets and processes that only Linux has, each with a portable alternative |
 //! | `logging` | the macros with which the crates write to the log |
 
-#[doc(hidden)]
-pub mod aws;
 pub mod clock;
 #[doc(hidden)]
 pub mod computation;

@@ -4,10 +4,10 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub use ottla_http::aws::credentials::{Credentials, Secret};
+use ottla_http::aws::credentials::{CredentialsError, Provider, given_keys, present};
+use ottla_http::aws::endpoints::{is_http_url, is_of_amazon};
 use ottla_protocol::ids::BrokerId;
-pub use ottla_runtime::aws::credentials::{Credentials, Secret};
-use ottla_runtime::aws::credentials::{CredentialsError, Provider, given_keys, present};
-use ottla_runtime::aws::endpoints::{is_http_url, is_of_amazon};
 
 use crate::object_key::is_plain;
 

@@ -34,7 +34,7 @@ use crate::object_key::OWN_FOLDER;
 use crate::settings::S3Settings;
 
 #[doc(hidden)]
-pub use ottla_runtime::aws::access_keys;
+pub use ottla_http::aws::access_keys;
 
 mod dialect;
 mod http;

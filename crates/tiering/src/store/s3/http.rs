@@ -12,8 +12,8 @@ use object_store::client::{
     HttpResponseBody, HttpService,
 };
 use object_store::{ClientOptions, CredentialProvider};
-use ottla_runtime::aws::endpoints::{is_http_url, is_of_amazon};
-use ottla_runtime::aws::transport::{Transport, collect, error_code, word_in};
+use ottla_http::aws::endpoints::{is_http_url, is_of_amazon};
+use ottla_http::aws::transport::{Transport, collect, error_code, word_in};
 
 use super::options::S3Options;
 use super::refusal::Refusal;

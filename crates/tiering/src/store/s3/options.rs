@@ -1,9 +1,9 @@
 //! The settings of a bucket that Aiven's plugin has no keys for. They come from environment variables, and apply to the
 //! tier and to backups alike.
 
-use ottla_runtime::aws::credentials::present;
-use ottla_runtime::aws::endpoints::amazon_domain;
-use ottla_runtime::aws::options::AwsOptions;
+use ottla_http::aws::credentials::present;
+use ottla_http::aws::endpoints::amazon_domain;
+use ottla_http::aws::options::AwsOptions;
 
 use crate::settings::{Lookup, S3Settings, SettingsError};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use aws_lc_rs::{digest, hmac};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ottla_runtime::aws::access_keys::{AccessKeys, KeySource};
+use ottla_http::aws::access_keys::{AccessKeys, KeySource};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use time::OffsetDateTime;
 

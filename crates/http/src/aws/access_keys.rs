@@ -12,7 +12,9 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The keys that sign a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccessKeys {
+    /// The access key id.
     pub id: Secret,
+    /// The secret access key.
     pub secret: Secret,
     /// Only temporary keys have this. They last for at least five more minutes.
     pub session_token: Option<Secret>,

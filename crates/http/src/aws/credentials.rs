@@ -83,11 +83,16 @@ pub enum Provider {
     /// The first that is configured. The metadata service of an instance is the last resort, and only if the keys are for
     /// a host of Amazon's.
     DefaultChain {
+        /// Whether the keys are for a host of Amazon's.
         is_amazon: bool,
     },
+    /// Only the keys in the environment.
     EnvironmentVariables,
+    /// Only STS, with a web identity token.
     WebIdentity,
+    /// Only the agent of an ECS task or EKS pod.
     Container,
+    /// Only the metadata service of an EC2 instance.
     InstanceProfile,
 }
 
