@@ -221,7 +221,7 @@ impl TransactionalProducer {
             .with_producer_id(self.producer_id.into())
             .with_producer_epoch(self.epoch)
             .with_group_id(StrBytes::from_string(group.to_owned()).into())
-            .with_generation_id(-1)
+            .with_generation_id_or_member_epoch(-1)
             .with_topics(vec![topic]);
         let version = self.version.choose(3, 5);
         loop {

@@ -123,7 +123,7 @@ fn sort_out(
         .with_group_id(StrBytes::from_string(request.group_id).into())
         .with_producer_id(request.producer_id.into())
         .with_producer_epoch(request.producer_epoch)
-        .with_generation_id(request.generation_id_or_member_epoch)
+        .with_generation_id_or_member_epoch(request.generation_id_or_member_epoch)
         .with_member_id(StrBytes::from_string(request.member_id))
         .with_group_instance_id(request.group_instance_id.map(StrBytes::from_string));
     let mut response = TxnOffsetCommitResponse::default();

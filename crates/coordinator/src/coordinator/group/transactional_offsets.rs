@@ -92,7 +92,7 @@ impl GroupShard {
         if request.group_id.is_empty() {
             return Err(ResponseError::InvalidGroupId);
         }
-        let generation = request.generation_id;
+        let generation = request.generation_id_or_member_epoch;
         match self.groups.get(&**request.group_id) {
             Some(Group::Classic(group)) => {
                 let instance_id = request.group_instance_id.as_deref();

@@ -79,7 +79,7 @@ fn commit(groups: &mut Groups, guard: Option<VerificationGuard>) -> i16 {
     let topic = TxnOffsetCommitRequestTopic::default().with_partitions(vec![partition]);
     let request = TxnOffsetCommitRequest::default()
         .with_group_id(ottla_protocol::messages::GroupId("g".into()))
-        .with_generation_id(-1)
+        .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic]);
     match groups.ask(GroupRequest::TxnOffsetCommit(producer(guard), request)) {
         GroupResponse::TxnOffsetCommit(response) => response.topics[0].partitions[0].error_code,

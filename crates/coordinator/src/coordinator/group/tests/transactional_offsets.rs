@@ -21,7 +21,7 @@ fn request(group: &str, member_id: &str, generation: i32) -> TxnOffsetCommitRequ
     TxnOffsetCommitRequest::default()
         .with_group_id(text(group).into())
         .with_member_id(text(member_id))
-        .with_generation_id(generation)
+        .with_generation_id_or_member_epoch(generation)
         .with_topics(vec![topic])
 }
 

@@ -192,7 +192,7 @@ impl Simulation {
             .with_partitions(vec![partition]);
         let request = TxnOffsetCommitRequest::default()
             .with_group_id(GroupId(GROUP.into()))
-            .with_generation_id(-1)
+            .with_generation_id_or_member_epoch(-1)
             .with_topics(vec![topic]);
         let producer = TransactionalProducer {
             id: producer.id,
