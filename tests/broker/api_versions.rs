@@ -2,8 +2,7 @@
 
 use bytes::{Buf, BufMut, BytesMut};
 use ottla_broker::handlers::APIS;
-use ottla_protocol::declared::api_versions::ApiVersionsRequest;
-use ottla_protocol::messages::DescribeClusterRequest;
+use ottla_protocol::messages::{ApiVersionsRequest, DescribeClusterRequest};
 use ottla_tests::TestBroker;
 
 fn frame(api_key: i16, version: i16, correlation_id: i32, rest: &[u8]) -> BytesMut {
@@ -17,11 +16,9 @@ fn frame(api_key: i16, version: i16, correlation_id: i32, rest: &[u8]) -> BytesM
 }
 
 fn software(name: &str, version: &str) -> ApiVersionsRequest {
-    ApiVersionsRequest {
-        client_software_name: name.to_owned(),
-        client_software_version: version.to_owned(),
-        ..Default::default()
-    }
+    ApiVersionsRequest::default()
+        .with_client_software_name(name.to_owned().into())
+        .with_client_software_version(version.to_owned().into())
 }
 
 #[tokio::test]
@@ -41,11 +38,9 @@ async fn a_client_that_means_another_broker_has_to_bootstrap_again() {
         (None, node, INVALID_REQUEST),
         (Some("another".to_owned()), -1, INVALID_REQUEST),
     ] {
-        let request = ApiVersionsRequest {
-            cluster_id,
-            node_id,
-            ..software("ottla-test", "1.0")
-        };
+        let request = software("ottla-test", "1.0")
+            .with_cluster_id(cluster_id.map(Into::into))
+            .with_node_id(node_id);
         let response = client.call(5, &request).await;
         assert_eq!(response.error_code, expected, "{request:?}");
     }

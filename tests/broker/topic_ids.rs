@@ -1,20 +1,23 @@
 //! Requests of versions that have topic ids instead of names, and other versions that only the newest clients send.
 
 use ottla_protocol::declared::describe_log_dirs::DescribeLogDirsRequest;
-use ottla_protocol::declared::offset_commit::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use ottla_protocol::declared::offset_fetch::{
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
-};
-use ottla_protocol::declared::txn_offset_commit::{
-    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
-};
-use ottla_protocol::declared::write_txn_markers::{
-    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
-};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla_protocol::messages::{FindCoordinatorRequest, ListOffsetsRequest};
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
+use ottla_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use ottla_protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic,
+};
+use ottla_protocol::messages::{
+    FindCoordinatorRequest, GroupId, ListOffsetsRequest, OffsetCommitRequest, OffsetFetchRequest,
+    TransactionalId, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
+};
 use ottla_tests::TestBroker;
 use ottla_tests::client::{Client, topic_name};
 use ottla_tests::transactions::{TransactionalProducer, Version, committed_values};
@@ -29,19 +32,15 @@ const UNKNOWN: Uuid = Uuid::from_u128(77);
 
 /// Commits offset 5 for partition 0 of each topic. Returns topic ids and error codes.
 async fn commit(client: &mut Client, ids: &[Uuid]) -> Vec<(Uuid, i16)> {
-    let topics = ids.iter().map(|id| OffsetCommitRequestTopic {
-        topic_id: *id,
-        partitions: vec![OffsetCommitRequestPartition {
-            committed_offset: 5,
-            ..Default::default()
-        }],
-        ..Default::default()
+    let topics = ids.iter().map(|id| {
+        let partition = OffsetCommitRequestPartition::default().with_committed_offset(5);
+        OffsetCommitRequestTopic::default()
+            .with_topic_id(*id)
+            .with_partitions(vec![partition])
     });
-    let request = OffsetCommitRequest {
-        group_id: "g".to_owned(),
-        topics: topics.collect(),
-        ..Default::default()
-    };
+    let request = OffsetCommitRequest::default()
+        .with_group_id(GroupId("g".into()))
+        .with_topics(topics.collect());
     loop {
         let response = client.call(10, &request).await;
         let codes = response
@@ -62,30 +61,25 @@ async fn commit(client: &mut Client, ids: &[Uuid]) -> Vec<(Uuid, i16)> {
 /// The offsets of partition 0 of these topics, or of all: topic ids, error codes and offsets.
 async fn committed(client: &mut Client, ids: Option<&[Uuid]>) -> Vec<(Uuid, i16, i64)> {
     let topics = ids.map(|ids| {
-        let topic = |id: &Uuid| OffsetFetchRequestTopics {
-            topic_id: *id,
-            partition_indexes: vec![0],
-            ..Default::default()
+        let topic = |id: &Uuid| {
+            OffsetFetchRequestTopics::default()
+                .with_topic_id(*id)
+                .with_partition_indexes(vec![0])
         };
         ids.iter().map(topic).collect()
     });
-    let group = OffsetFetchRequestGroup {
-        group_id: "g".to_owned(),
-        topics,
-        ..Default::default()
-    };
-    let request = OffsetFetchRequest {
-        groups: vec![group],
-        ..Default::default()
-    };
+    let group = OffsetFetchRequestGroup::default()
+        .with_group_id(GroupId("g".into()))
+        .with_topics(topics);
+    let request = OffsetFetchRequest::default().with_groups(vec![group]);
     let response = client.call(10, &request).await;
     assert_eq!(response.groups[0].error_code, 0);
     let topics = response.groups[0].topics.iter();
-    let partition = |id, partitions: &[ottla_protocol::declared::offset_fetch::OffsetFetchResponsePartitions]| {
-        (id, partitions[0].error_code, partitions[0].committed_offset)
-    };
     topics
-        .map(|topic| partition(topic.topic_id, &topic.partitions))
+        .map(|topic| {
+            let first = &topic.partitions[0];
+            (topic.topic_id, first.error_code, first.committed_offset)
+        })
         .collect()
 }
 
@@ -115,23 +109,19 @@ async fn transactions_commit_offsets_by_topic_id() {
     // Finds the coordinator of the group, and waits for it.
     assert_eq!(producer.commit_offset("g", "t", 1).await, 0);
     let request = |generation, ids: &[Uuid]| {
-        let topics = ids.iter().map(|id| TxnOffsetCommitRequestTopic {
-            topic_id: *id,
-            partitions: vec![TxnOffsetCommitRequestPartition {
-                committed_offset: 7,
-                ..Default::default()
-            }],
-            ..Default::default()
+        let topics = ids.iter().map(|id| {
+            let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(7);
+            TxnOffsetCommitRequestTopic::default()
+                .with_topic_id(*id)
+                .with_partitions(vec![partition])
         });
-        TxnOffsetCommitRequest {
-            transactional_id: "x".to_owned(),
-            group_id: if generation < 0 { "g" } else { "none" }.to_owned(),
-            producer_id: producer.producer_id,
-            producer_epoch: producer.epoch,
-            generation_id_or_member_epoch: generation,
-            topics: topics.collect(),
-            ..Default::default()
-        }
+        TxnOffsetCommitRequest::default()
+            .with_transactional_id(TransactionalId("x".into()))
+            .with_group_id(GroupId(if generation < 0 { "g" } else { "none" }.into()))
+            .with_producer_id(producer.producer_id.into())
+            .with_producer_epoch(producer.epoch)
+            .with_generation_id_or_member_epoch(generation)
+            .with_topics(topics.collect())
     };
     let response = client.call(6, &request(-1, &[id, UNKNOWN])).await;
     let codes: Vec<_> = (response.topics.iter())
@@ -171,20 +161,16 @@ async fn a_late_marker_does_not_end_the_next_transaction() {
     let mut producer =
         TransactionalProducer::begin(broker.client().await, "x", Version::V2, 60_000).await;
     assert_eq!(producer.write("t", 0, &["a"]).await.0, 0);
-    let marker = |transaction_version| WriteTxnMarkersRequest {
-        markers: vec![WritableTxnMarker {
-            producer_id: producer.producer_id,
-            producer_epoch: producer.epoch,
-            transaction_result: false,
-            topics: vec![WritableTxnMarkerTopic {
-                name: "t".to_owned(),
-                partition_indexes: vec![0],
-            }],
-            coordinator_epoch: 0,
-            transaction_version,
-        }],
-    };
-    let response = client.call(2, &marker(2)).await;
+    let topic = WritableTxnMarkerTopic::default()
+        .with_name(topic_name("t"))
+        .with_partition_indexes(vec![0]);
+    let abort = WritableTxnMarker::default()
+        .with_producer_id(producer.producer_id.into())
+        .with_producer_epoch(producer.epoch)
+        .with_topics(vec![topic])
+        .with_transaction_version(2);
+    let request = WriteTxnMarkersRequest::default().with_markers(vec![abort]);
+    let response = client.call(2, &request).await;
     let code = response.markers[0].topics[0].partitions[0].error_code;
     assert_eq!(code, INVALID_PRODUCER_EPOCH);
     assert_eq!(producer.end(true).await, 0);
@@ -199,19 +185,13 @@ async fn versions_without_new_fields_are_answered() {
     let dirs = client.call(5, &DescribeLogDirsRequest::default()).await;
     assert!(!dirs.results[0].is_cordoned);
 
-    // The first record that is not in tiered storage yet. The format is that of version 10.
+    // The first record that is not in tiered storage yet.
     let pending_upload = ListOffsetsPartition::default().with_timestamp(-6);
     let topic = ListOffsetsTopic::default()
         .with_name(topic_name("t"))
         .with_partitions(vec![pending_upload]);
     let request = ListOffsetsRequest::default().with_topics(vec![topic]);
-    let frame = ottla_protocol::api::encode_request(10, 5, "test", &request).unwrap();
-    let mut frame = frame.to_vec();
-    frame[7] = 11;
-    client.send_raw(&frame).await;
-    let mut response = client.receive_raw().await.unwrap();
-    let (_, response) =
-        ottla_protocol::api::decode_response::<ListOffsetsRequest>(&mut response, 10).unwrap();
+    let response = client.call(11, &request).await;
     let found = &response.topics[0].partitions[0];
     assert_eq!((found.error_code, found.offset), (0, -1));
 }

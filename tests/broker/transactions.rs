@@ -5,7 +5,7 @@ use ottla_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
 use ottla_protocol::messages::*;
-use ottla_tests::client::{Client, produce_request};
+use ottla_tests::client::{Client, produce_request, topic_name};
 use ottla_tests::transactions::{
     TransactionalProducer, Version, committed_values, fetch_committed,
 };
@@ -308,7 +308,7 @@ async fn each_partition_of_a_request_is_verified_and_keeps_the_order_of_its_batc
 
 #[tokio::test]
 async fn a_late_marker_ends_neither_records_nor_offsets_of_the_next_transaction() {
-    use ottla_protocol::declared::write_txn_markers as markers;
+    use ottla_protocol::messages::write_txn_markers_request as markers;
     let broker = TestBroker::start_with(&[("offsets.topic.num.partitions", "1")]).await;
     let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await;
@@ -320,21 +320,18 @@ async fn a_late_marker_ends_neither_records_nor_offsets_of_the_next_transaction(
             assert_eq!(producer.end(true).await, 0);
         }
     }
-    let topics = ["__consumer_offsets", "none", "t"].map(|name| markers::WritableTxnMarkerTopic {
-        name: name.to_owned(),
-        partition_indexes: vec![0],
+    let topics = ["__consumer_offsets", "none", "t"].map(|name| {
+        markers::WritableTxnMarkerTopic::default()
+            .with_name(topic_name(name))
+            .with_partition_indexes(vec![0])
     });
-    let again = markers::WritableTxnMarker {
-        producer_id: producer.producer_id,
-        producer_epoch: producer.epoch,
-        transaction_result: true,
-        topics: topics.into(),
-        coordinator_epoch: 0,
-        transaction_version: 2,
-    };
-    let request = markers::WriteTxnMarkersRequest {
-        markers: vec![again],
-    };
+    let again = markers::WritableTxnMarker::default()
+        .with_producer_id(producer.producer_id.into())
+        .with_producer_epoch(producer.epoch)
+        .with_transaction_result(true)
+        .with_topics(topics.into())
+        .with_transaction_version(2);
+    let request = markers::WriteTxnMarkersRequest::default().with_markers(vec![again]);
     let response = client.call(2, &request).await;
     let topics = response.markers[0].topics.iter();
     let codes: Vec<_> = topics.map(|topic| topic.partitions[0].error_code).collect();

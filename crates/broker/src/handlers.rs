@@ -1,8 +1,8 @@
 //! Request handlers, one file per API. [`APIS`], `OWN_APIS` and, for the controller listeners, [`CONTROLLER_APIS`] are the
 //! only lists of them: dispatch, ApiVersions and metric labels read these. Everything specific to an API is in its own file, as
 //! an implementation of `Handler`.
-//! The shape of its request, which bounds the decoder, is in `ottla_protocol::guard::shapes`; messages that the crate
-//! kafka-protocol lacks are in `ottla_protocol::declared`.
+//! The shape of its request, which bounds the decoder, is in `ottla_protocol::guard::shapes`, unless its messages
+//! are tables in `ottla_protocol::declared`.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -368,21 +368,10 @@ fn run<'a, H: Handler>(
     broker: &'a Broker,
     context: &'a RequestContext<'a>,
     version: i16,
-    body: Bytes,
-) -> ResponseFuture<'a> {
-    run_as::<H>(broker, context, version, version, body)
-}
-
-/// Run a handler for a version that has the format of `codec_version`.
-fn run_as<'a, H: Handler>(
-    broker: &'a Broker,
-    context: &'a RequestContext<'a>,
-    version: i16,
-    codec_version: i16,
     mut body: Bytes,
 ) -> ResponseFuture<'a> {
     Box::pin(async move {
-        let request = wire::decode_request::<H::Request>(&mut body, codec_version)?;
+        let request = wire::decode_request::<H::Request>(&mut body, version)?;
         let about = H::about(&request);
         let mut response = H::handle(broker, context, version, request).await;
         if !H::IS_EXEMPT {
@@ -393,7 +382,7 @@ fn run_as<'a, H: Handler>(
         drop(errors);
         Ok(Reply::Bytes(wire::encode_response(
             H::Request::KEY,
-            codec_version,
+            version,
             context.correlation_id,
             &response,
         )?))

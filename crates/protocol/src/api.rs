@@ -280,8 +280,8 @@ fn request_frame(
 }
 
 /// Decode the response to a request `R` into correlation id and message. The frame has no length prefix. For clients
-/// that trust the broker: the guard does not check responses, so a malicious one can make the decoder allocate any
-/// amount of memory.
+/// that trust the broker: the guard checks only the responses that a mirror reads, so any other can make the decoder
+/// allocate many times its size.
 pub fn decode_response<R: Request>(
     frame: &mut Bytes,
     version: i16,

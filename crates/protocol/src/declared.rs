@@ -1,22 +1,22 @@
-//! Requests and responses that the generated codec lacks, because later releases of Apache Kafka added them.
+//! Requests and responses that are declared as tables in the form of [`schema`](crate::schema), like Kafka's own files.
+//! They can be used like the generated messages. The guard reads their tables, so they need no shape.
 //!
-//! They are declared as tables in the form of [`schema`](crate::schema), like Kafka's own files, and can be used like
-//! the generated messages. [`ALL`] lists them, and a test compares them with Kafka's files. The guard reads their
-//! tables, so they need no shape. If the generated codec has older versions of an API, the table starts at the version
-//! that it lacks, or replaces the generated messages in the broker.
+//! These are Ottla's own APIs, and those of Kafka's for which a table serves better than the generated types:
+//!
+//! - The APIs of share groups and streams groups, whose coordinators keep parts of the requests. A table decodes to owned
+//!   strings, whereas a generated string keeps its whole frame in memory.
+//! - DescribeLogDirs, because the generated codec lacks version 0, which old clients and old mirror sources need.
+//! - BrokerHeartbeat, because the generated encoder silently omits failed directories from a version without them.
+//!
+//! [`ALL`] lists Kafka's, and a test compares them with Kafka's files.
 
-pub mod add_raft_voter;
 pub mod alter_share_group_offsets;
-pub mod api_versions;
 pub mod broker_heartbeat;
-pub mod delete_groups;
 pub mod delete_share_group_offsets;
 pub mod delete_share_group_state;
 pub mod describe_log_dirs;
 pub mod describe_share_group_offsets;
 pub mod initialize_share_group_state;
-pub mod offset_commit;
-pub mod offset_fetch;
 #[doc(hidden)]
 pub mod ottla_diagnosis;
 #[doc(hidden)]
@@ -44,10 +44,7 @@ pub mod share_group_heartbeat;
 pub mod streams_group_describe;
 pub mod streams_group_heartbeat;
 pub mod streams_group_topology_description_update;
-pub mod txn_offset_commit;
-pub mod unregister_controller;
 pub mod write_share_group_state;
-pub mod write_txn_markers;
 
 use kafka_protocol::protocol::Request;
 
@@ -66,22 +63,14 @@ pub struct DeclaredApi {
 
 /// The APIs with tables.
 pub static ALL: &[DeclaredApi] = &[
-    api::<add_raft_voter::AddRaftVoterRequest>(),
-    api::<api_versions::ApiVersionsRequest>(),
     api::<broker_heartbeat::BrokerHeartbeatRequest>(),
-    api::<delete_groups::DeleteGroupsRequest>(),
     api::<describe_log_dirs::DescribeLogDirsRequest>().large(),
-    api::<offset_commit::OffsetCommitRequest>().large(),
-    api::<offset_fetch::OffsetFetchRequest>().large(),
     api::<share_acknowledge::ShareAcknowledgeRequest>().large(),
     api::<share_fetch::ShareFetchRequest>().large(),
     api::<streams_group_describe::StreamsGroupDescribeRequest>(),
     api::<streams_group_heartbeat::StreamsGroupHeartbeatRequest>(),
     api::<streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateRequest>(
     ),
-    api::<txn_offset_commit::TxnOffsetCommitRequest>().large(),
-    api::<unregister_controller::UnregisterControllerRequest>(),
-    api::<write_txn_markers::WriteTxnMarkersRequest>(),
     api::<share_group_heartbeat::ShareGroupHeartbeatRequest>(),
     api::<share_group_describe::ShareGroupDescribeRequest>(),
     api::<initialize_share_group_state::InitializeShareGroupStateRequest>(),

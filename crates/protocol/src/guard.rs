@@ -1,8 +1,8 @@
 //! Checks requests from the network before the generated decoders read them.
 //!
-//! The decoders allocate memory for as many elements as a count declares: twelve bytes can request hundreds of
-//! gigabytes, and abort the process. The guard reads the request according to its shape, a table of its fields, without
-//! allocating memory. It ensures that
+//! The decoders allocate memory for as many elements as a count declares, up to one for each remaining byte. An element
+//! can take more than a hundred bytes, so a single large frame could exhaust the memory. The guard reads the request
+//! according to its shape, a table of its fields, without allocating memory. It ensures that
 //!
 //! - every length and count fits in the remaining bytes;
 //! - the decoded message needs at most [`MEMORY_PER_BYTE`] times the size of the frame plus [`MEMORY_BASE`]. This
@@ -51,7 +51,7 @@ pub enum GuardError {
     /// The message ends within a field.
     #[error("the message ends inside {0}")]
     Truncated(&'static str),
-    /// A length or count is negative, but not -1, or is not a valid varint.
+    /// A length or count is negative, but not -1, or is not a valid varint; or a string is too long.
     #[error("the length of {0} is not valid")]
     Length(&'static str),
     /// A field is null, but the version does not allow it.
@@ -83,7 +83,7 @@ pub fn check(api_key: i16, api_version: i16, body: &[u8]) -> Result<(), GuardErr
     })?;
     let mut walk = Walk::new(body, api_version, format.is_flexible(api_version));
     match format {
-        Format::Shape(shape) => walk.structure(shape.fields),
+        Format::Shape(shape) => walk.message(shape),
         Format::Declared(schema) => walk.declared(schema.fields),
     }
 }
@@ -105,7 +105,7 @@ pub(crate) fn check_response(
     };
     let mut walk = Walk::new(body, api_version, api_version >= shape.flexible);
     walk.memory = MEMORY_BASE + body.len().saturating_mul(PER_BYTE).min(MAX_MEMORY);
-    walk.structure(shape.fields)
+    walk.message(shape)
 }
 
 /// The version of the header before such a request, or `None` if the API is not supported. The version of the API may be
@@ -169,6 +169,8 @@ struct Walk<'a> {
     flexible: bool,
     /// Memory that the decoder may still use.
     memory: usize,
+    /// Maximum length of a string in bytes.
+    max_text: usize,
 }
 
 impl<'a> Walk<'a> {
@@ -182,7 +184,13 @@ impl<'a> Walk<'a> {
             version,
             flexible,
             memory,
+            max_text: usize::MAX,
         }
+    }
+
+    fn message(&mut self, shape: &Shape) -> Result<(), GuardError> {
+        self.max_text = shape.max_text;
+        self.structure(shape.fields)
     }
 
     fn structure(&mut self, fields: &'static [Field]) -> Result<(), GuardError> {
@@ -344,6 +352,9 @@ impl<'a> Walk<'a> {
             let len = i16::from_be_bytes(self.take(name)?);
             nullable(len.into()).ok_or(GuardError::Length(name))?
         };
+        if len > self.max_text {
+            return Err(GuardError::Length(name));
+        }
         self.skip(len, name)
     }
 

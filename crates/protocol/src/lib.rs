@@ -1,8 +1,8 @@
 //! Kafka's wire messages and the record batch format.
 //!
 //! This crate does no I/O, reads no clock and has no async code. The generated messages of the `kafka-protocol` crate
-//! are re-exported as [`messages`]; those that it lacks are [`declared`] here. Requests from the network are checked
-//! by [`guard`] before they are decoded, so that a wrong count cannot exhaust the memory.
+//! are re-exported as [`messages`]; our own and some of Kafka's are [`declared`] here. Requests from the network are
+//! checked by [`guard`] before they are decoded, so that a wrong count cannot exhaust the memory.
 
 pub mod api;
 pub mod compression;

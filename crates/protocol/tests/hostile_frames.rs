@@ -6,16 +6,12 @@ use std::alloc::System;
 
 use bytes::Bytes;
 use ottla_protocol::api::{self, DecodeError};
-use ottla_protocol::declared::api_versions::ApiVersionsRequest;
-use ottla_protocol::declared::delete_groups::DeleteGroupsRequest;
 use ottla_protocol::declared::describe_log_dirs::DescribeLogDirsRequest;
 use ottla_protocol::declared::share_acknowledge::ShareAcknowledgeRequest;
 use ottla_protocol::declared::share_fetch::ShareFetchRequest;
 use ottla_protocol::declared::streams_group_describe::StreamsGroupDescribeRequest;
 use ottla_protocol::declared::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use ottla_protocol::declared::streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateRequest;
-use ottla_protocol::declared::write_txn_markers::WriteTxnMarkersRequest;
-use ottla_protocol::declared::{offset_commit, offset_fetch, txn_offset_commit};
 use ottla_protocol::guard::{MEMORY_BASE, MEMORY_PER_BYTE};
 use ottla_protocol::kafka_protocol::protocol::Request;
 use ottla_protocol::messages::*;
@@ -53,7 +49,7 @@ fn decode<R: Request>(version: i16, body: &[u8]) -> Result<R, DecodeError> {
     decoded
 }
 
-/// Each of these would abort the process in the decoder of `kafka-protocol` 0.18.
+/// Counts that exceed the frame by far.
 fn known_attacks_are_rejected() {
     const MANY: [u8; 4] = [0x7f, 0xff, 0xff, 0xff];
     const MANY_COMPACT: [u8; 5] = [0xff, 0xff, 0xff, 0xff, 0x0f];
@@ -148,9 +144,6 @@ macro_rules! decode_all {
 
 fn decode_as_everything(body: &[u8], round: u32) {
     use ottla_protocol::kafka_protocol::protocol::Message;
-    let _ = decode::<offset_commit::OffsetCommitRequest>(10, body);
-    let _ = decode::<offset_fetch::OffsetFetchRequest>(10, body);
-    let _ = decode::<txn_offset_commit::TxnOffsetCommitRequest>(6, body);
     decode_all! { body, round:
         ProduceRequest FetchRequest ListOffsetsRequest MetadataRequest OffsetCommitRequest OffsetFetchRequest
         FindCoordinatorRequest JoinGroupRequest HeartbeatRequest LeaveGroupRequest SyncGroupRequest
@@ -168,7 +161,7 @@ fn decode_as_everything(body: &[u8], round: u32) {
         DescribeTransactionsRequest ListTransactionsRequest ConsumerGroupHeartbeatRequest
         ConsumerGroupDescribeRequest GetTelemetrySubscriptionsRequest PushTelemetryRequest
         ListConfigResourcesRequest DescribeTopicPartitionsRequest AddRaftVoterRequest RemoveRaftVoterRequest
-        ShareFetchRequest ShareAcknowledgeRequest
+        UnregisterControllerRequest ShareFetchRequest ShareAcknowledgeRequest
         StreamsGroupHeartbeatRequest StreamsGroupDescribeRequest StreamsGroupTopologyDescriptionUpdateRequest
     }
 }

@@ -14,14 +14,12 @@ use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::api as wire;
-use ottla_protocol::declared::api_versions::{
-    ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
+use ottla_protocol::messages::api_versions_response::{
+    ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use ottla_protocol::declared::unregister_controller::UnregisterControllerRequest;
-use ottla_protocol::kafka_protocol::protocol::Request;
-use ottla_protocol::messages::ApiKey;
+use ottla_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 
-use super::outcomes::{About, Outcomes};
+use super::outcomes::{About, Outcomes, copy};
 use super::{Api, Reply, ResponseFuture, apis_of, own_apis_of};
 use crate::broker::Broker;
 use crate::client::SOFTWARE_NAME;
@@ -33,9 +31,8 @@ const MAX_VERSION: i16 = 5;
 /// The node id of a client that means to reach no certain broker.
 const NO_NODE: i32 = -1;
 
-/// The APIs that a broker passes on to the controller (`ApiKeys.forwardable`), besides UnregisterController, which the list
-/// of API keys lacks.
-const DECIDED_BY_CONTROLLER: [ApiKey; 19] = [
+/// The APIs that a broker passes on to the controller (`ApiKeys.forwardable`).
+const DECIDED_BY_CONTROLLER: [ApiKey; 20] = [
     ApiKey::CreateTopics,
     ApiKey::DeleteTopics,
     ApiKey::CreateAcls,
@@ -55,12 +52,12 @@ const DECIDED_BY_CONTROLLER: [ApiKey; 19] = [
     ApiKey::UnregisterBroker,
     ApiKey::AddRaftVoter,
     ApiKey::RemoveRaftVoter,
+    ApiKey::UnregisterController,
 ];
 
 /// Whether the controller decides on requests of this API, whichever broker receives them.
 fn is_decided_by_controller(key: i16) -> bool {
-    key == UnregisterControllerRequest::KEY
-        || DECIDED_BY_CONTROLLER.iter().any(|api| *api as i16 == key)
+    DECIDED_BY_CONTROLLER.iter().any(|api| *api as i16 == key)
 }
 
 /// Whether a broker may send requests of this API to the controller in an envelope.
@@ -109,22 +106,14 @@ fn list_errors(response: &ApiVersionsResponse, errors: &mut Outcomes<'_>) {
 }
 
 fn unsupported_version() -> ApiVersionsResponse {
-    let this = ApiVersion {
-        api_key: ApiKey::ApiVersions as i16,
-        min_version: 0,
-        max_version: MAX_VERSION,
-    };
-    ApiVersionsResponse {
-        api_keys: vec![this],
-        ..error(ResponseError::UnsupportedVersion)
-    }
+    let this = ApiVersion::default()
+        .with_api_key(ApiKey::ApiVersions as i16)
+        .with_max_version(MAX_VERSION);
+    error(ResponseError::UnsupportedVersion).with_api_keys(vec![this])
 }
 
 fn error(error: ResponseError) -> ApiVersionsResponse {
-    ApiVersionsResponse {
-        error_code: error.code(),
-        ..Default::default()
-    }
+    ApiVersionsResponse::default().with_error_code(error.code())
 }
 
 fn respond(
@@ -134,10 +123,8 @@ fn respond(
     request: &ApiVersionsRequest,
 ) -> ApiVersionsResponse {
     if version >= 3 {
-        let (name, software_version) = (
-            &request.client_software_name,
-            &request.client_software_version,
-        );
+        let name = request.client_software_name.as_str();
+        let software_version = request.client_software_version.as_str();
         if !is_software_name(name) || !is_software_name(software_version) {
             if let Some(suppressed) = context.connection.refusals.pass(broker.now()) {
                 tracing::info!(client = context.client(), peer = %context.connection.peer_addr, name = %name, version = %software_version, suppressed,
@@ -171,12 +158,10 @@ fn respond(
     let observed = broker.metadata().cache.observed();
     let controller = observed.map(|quorum| Arc::clone(&quorum.api_versions));
     let controller = controller.filter(|versions| !versions.is_empty());
-    let mut response = ApiVersionsResponse {
-        api_keys: enabled
-            .filter_map(|api| common(announce(api), controller.as_deref()))
-            .collect(),
-        ..Default::default()
-    };
+    let mut response = ApiVersionsResponse::default();
+    response.api_keys = enabled
+        .filter_map(|api| common(announce(api), controller.as_deref()))
+        .collect();
     if version >= 3 {
         count_software(broker, context, request);
         let image = broker.metadata().image();
@@ -187,10 +172,11 @@ fn respond(
         let kraft_version = (kraft_version > 0).then_some((KRAFT_VERSION_FEATURE, kraft_version));
         let finalized = image.features.finalized().chain(kraft_version);
         response.finalized_features = finalized
-            .map(|(name, level)| FinalizedFeatureKey {
-                name: name.to_owned(),
-                min_version_level: level,
-                max_version_level: level,
+            .map(|(name, level)| {
+                FinalizedFeatureKey::default()
+                    .with_name(copy(name))
+                    .with_min_version_level(level)
+                    .with_max_version_level(level)
             })
             .collect();
     }
@@ -210,11 +196,10 @@ fn count_software(broker: &Broker, context: &RequestContext<'_>, request: &ApiVe
 }
 
 fn announce(api: &Api) -> ApiVersion {
-    ApiVersion {
-        api_key: api.key,
-        min_version: api.announced_min,
-        max_version: api.max,
-    }
+    ApiVersion::default()
+        .with_api_key(api.key)
+        .with_min_version(api.announced_min)
+        .with_max_version(api.max)
 }
 
 /// The versions of an API that the controllers of the cluster serve, too, if they have to decide on it; `None` if there are
@@ -226,20 +211,18 @@ fn common(ours: ApiVersion, controller: Option<&BTreeMap<i16, (i16, i16)>>) -> O
     let (low, high) = *controller.get(&ours.api_key)?;
     let max_version = ours.max_version.min(high);
     // The requests of older clients are passed on in a version that the controller knows.
-    (max_version >= low).then_some(ApiVersion {
-        max_version,
-        ..ours
-    })
+    (max_version >= low).then_some(ours.with_max_version(max_version))
 }
 
 fn supported_features(version: i16) -> Vec<SupportedFeatureKey> {
     controller::supported_features()
         // Clients that use version 3 treat a lowest version of 0 as an error.
         .filter(|(_, min, _)| version >= 4 || *min > 0)
-        .map(|(name, min, max)| SupportedFeatureKey {
-            name: name.to_owned(),
-            min_version: min,
-            max_version: max,
+        .map(|(name, min, max)| {
+            SupportedFeatureKey::default()
+                .with_name(copy(name))
+                .with_min_version(min)
+                .with_max_version(max)
         })
         .collect()
 }
@@ -261,10 +244,10 @@ mod tests {
 
     #[test]
     fn versions_are_those_that_the_controllers_serve_too() {
-        let api = |key: ApiKey| ApiVersion {
-            api_key: key as i16,
-            min_version: 0,
-            max_version: 7,
+        let api = |key: ApiKey| {
+            ApiVersion::default()
+                .with_api_key(key as i16)
+                .with_max_version(7)
         };
         let controller = BTreeMap::from([(ApiKey::CreateTopics as i16, (2, 5))]);
         let max = |key, controller| common(api(key), controller).map(|api| api.max_version);

@@ -4,11 +4,11 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::delete_groups::{
-    DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse,
-};
+use ottla_protocol::messages::delete_groups_response::DeletableGroupResult;
+use ottla_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
 use super::group_request::{ask, by_shard};
+use super::outcomes::copy;
 use super::share_group_offsets::forget;
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
@@ -40,7 +40,11 @@ impl Handler for DeleteGroups {
         _: i16,
         request: DeleteGroupsRequest,
     ) -> DeleteGroupsResponse {
-        let mut ids: Vec<Arc<str>> = request.groups_names.into_iter().map(Arc::from).collect();
+        let mut ids: Vec<Arc<str>> = request
+            .groups_names
+            .iter()
+            .map(|id| id.as_str().into())
+            .collect();
         ids.sort();
         ids.dedup();
         let (ids, denied): (Vec<_>, Vec<_>) = ids
@@ -106,16 +110,11 @@ async fn delete_progress(broker: &Broker, group: &Arc<str>) -> Result<(), Respon
 }
 
 fn respond(results: Vec<DeletableGroupResult>) -> DeleteGroupsResponse {
-    DeleteGroupsResponse {
-        results,
-        ..Default::default()
-    }
+    DeleteGroupsResponse::default().with_results(results)
 }
 
 fn refused(id: &str, error: ResponseError) -> DeletableGroupResult {
-    DeletableGroupResult {
-        group_id: id.to_owned(),
-        error_code: error.code(),
-        error_message: None,
-    }
+    DeletableGroupResult::default()
+        .with_group_id(copy(id).into())
+        .with_error_code(error.code())
 }

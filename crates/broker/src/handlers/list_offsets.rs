@@ -62,8 +62,6 @@ const DEBUGGING_REPLICA_ID: i32 = -2;
 
 /// First version that supports OFFSET_NOT_AVAILABLE.
 const OFFSET_NOT_AVAILABLE_FROM: i16 = 5;
-/// The newest version that the generated codec has. Later ones have the same format.
-const CODEC_NEWEST: i16 = 10;
 
 /// Partitions of a tiered topic that are searched at the same time.
 const CONCURRENT_SEARCHES: usize = 16;
@@ -76,10 +74,7 @@ pub(super) const API: Api = Api {
                 let request = ListOffsetsRequestV0::decode(&body)?;
                 v0::respond(broker, context, request).await
             }),
-            _ => {
-                let codec_version = version.min(CODEC_NEWEST);
-                super::run_as::<ListOffsets>(broker, context, version, codec_version, body)
-            }
+            _ => super::run::<ListOffsets>(broker, context, version, body),
         }
     },
     ..super::api::<ListOffsets>()

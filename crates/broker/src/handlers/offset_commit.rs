@@ -6,15 +6,14 @@
 //! *Versions*: v1 has a timestamp per partition, which is ignored; v2-4 a retention time; v6 the leader epoch (KIP-320);
 //! v7 static members (KIP-345); v9 member epochs of the consumer protocol, and v10 topic ids (KIP-848).
 
+use std::mem;
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::offset_commit::{
-    OffsetCommitRequest, OffsetCommitResponse, OffsetCommitResponsePartition,
-    OffsetCommitResponseTopic,
+use ottla_protocol::messages::offset_commit_response::{
+    OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::offset_commit_request as coordinator;
+use ottla_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::group_request::{ask, before_commit, offsets_of, origin};
 use super::offset_topics::OffsetTopics;
@@ -100,49 +99,39 @@ fn sort_out(
     broker: &Broker,
     context: &RequestContext<'_>,
     version: i16,
-    request: OffsetCommitRequest,
-) -> (coordinator::OffsetCommitRequest, OffsetCommitResponse) {
+    mut request: OffsetCommitRequest,
+) -> (OffsetCommitRequest, OffsetCommitResponse) {
     let may_commit = broker.authorize(context, Operation::Read, Resource::Group(&request.group_id));
     let refusal = (!may_commit).then_some(ResponseError::GroupAuthorizationFailed);
     let image = broker.metadata().image();
     let mut topics = OffsetTopics::new(broker, context, &image, version >= TOPIC_IDS_FROM, refusal);
-    let mut known = coordinator::OffsetCommitRequest::default()
-        .with_group_id(StrBytes::from_string(request.group_id).into())
-        .with_generation_id_or_member_epoch(request.generation_id_or_member_epoch)
-        .with_member_id(StrBytes::from_string(request.member_id))
-        .with_group_instance_id(request.group_instance_id.map(StrBytes::from_string))
-        .with_retention_time_ms(request.retention_time_ms);
     let mut response = OffsetCommitResponse::default();
-    for wanted in request.topics {
-        let checked = topics.check(&wanted.name, wanted.topic_id, wanted.partitions, |it| {
+    request.topics.retain_mut(|wanted| {
+        let partitions = mem::take(&mut wanted.partitions);
+        let checked = topics.check(&wanted.name, wanted.topic_id, partitions, |it| {
             it.partition_index
         });
-        if let Some((topic, partitions)) = checked.accepted {
-            let offsets = partitions.into_iter().map(|it| {
-                coordinator::OffsetCommitRequestPartition::default()
-                    .with_partition_index(it.partition_index)
-                    .with_committed_offset(it.committed_offset)
-                    .with_committed_leader_epoch(it.committed_leader_epoch)
-                    .with_committed_metadata(it.committed_metadata.map(StrBytes::from_string))
-            });
-            known.topics.push(
-                coordinator::OffsetCommitRequestTopic::default()
-                    .with_name(StrBytes::from_string(topic.name().to_string()).into())
-                    .with_topic_id(topic.id().0)
-                    .with_partitions(offsets.collect()),
+        if let Some(codes) = checked.error_codes {
+            let result = |(index, code)| {
+                OffsetCommitResponsePartition::default()
+                    .with_partition_index(index)
+                    .with_error_code(code)
+            };
+            response.topics.push(
+                OffsetCommitResponseTopic::default()
+                    .with_name(wanted.name.clone())
+                    .with_topic_id(wanted.topic_id)
+                    .with_partitions(codes.into_iter().map(result).collect()),
             );
         }
-        if let Some(codes) = checked.error_codes {
-            let result = |(partition_index, error_code)| OffsetCommitResponsePartition {
-                partition_index,
-                error_code,
-            };
-            response.topics.push(OffsetCommitResponseTopic {
-                name: wanted.name,
-                topic_id: wanted.topic_id,
-                partitions: codes.into_iter().map(result).collect(),
-            });
-        }
-    }
-    (known, response)
+        let Some((topic, partitions)) = checked.accepted else {
+            return false;
+        };
+        // The coordinator stores both, and the request has only one of them.
+        wanted.name = copy(topic.name()).into();
+        wanted.topic_id = topic.id().0;
+        wanted.partitions = partitions;
+        true
+    });
+    (request, response)
 }

@@ -9,18 +9,18 @@
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::offset_fetch::{
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
-    OffsetFetchResponse, OffsetFetchResponseGroup, OffsetFetchResponsePartition,
-    OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
-};
 use ottla_protocol::ids::TopicId;
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::{offset_fetch_request, offset_fetch_response};
-use uuid::Uuid;
+use ottla_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+};
+use ottla_protocol::messages::offset_fetch_response::{
+    OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
+    OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+};
+use ottla_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse};
 
 use super::group_request::ask;
-use super::outcomes::{About, NO_MESSAGE, by_name, either};
+use super::outcomes::{About, NO_MESSAGE, by_name, copy, either};
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse};
@@ -104,10 +104,7 @@ impl Handler for OffsetFetch {
         }
         match groups.pop_if(|_| version < GROUPS_FROM) {
             Some(group) => single_group_response(version, request.topics, group),
-            None => OffsetFetchResponse {
-                groups,
-                ..Default::default()
-            },
+            None => OffsetFetchResponse::default().with_groups(groups),
         }
     }
 }
@@ -122,10 +119,7 @@ async fn fetch(
     require_stable: bool,
     budget: &mut ResponseBudget,
 ) -> OffsetFetchResponseGroup {
-    let mut group = OffsetFetchResponseGroup {
-        group_id: wanted.group_id.clone(),
-        ..Default::default()
-    };
+    let mut group = OffsetFetchResponseGroup::default().with_group_id(wanted.group_id.clone());
     let id = &group.group_id;
     if !broker.authorize(context, Operation::Describe, Resource::Group(id)) {
         group.error_code = ResponseError::GroupAuthorizationFailed.code();
@@ -157,12 +151,12 @@ async fn fetch(
     budget.spend(&fetched, TOPIC_IDS_FROM - 1);
     group.error_code = fetched.error_code;
     let image = broker.metadata().image();
-    for topic in &fetched.topics {
+    for topic in fetched.topics {
         match image.topics.by_name(&topic.name) {
-            Some(known) => group.topics.push(offsets(topic, known.id().0)),
+            Some(known) => group.topics.push(topic.with_topic_id(known.id().0)),
             // A topic that was deleted since its offsets were committed has no id.
             None if version >= TOPIC_IDS_FROM => {}
-            None => group.topics.push(offsets(topic, Uuid::nil())),
+            None => group.topics.push(topic),
         }
     }
     if group.error_code == 0 {
@@ -180,90 +174,58 @@ fn sort_out(
     broker: &Broker,
     context: &RequestContext<'_>,
     version: i16,
-    group: OffsetFetchRequestGroup,
-) -> (
-    offset_fetch_request::OffsetFetchRequestGroup,
-    Vec<OffsetFetchResponseTopics>,
-) {
+    mut group: OffsetFetchRequestGroup,
+) -> (OffsetFetchRequestGroup, Vec<OffsetFetchResponseTopics>) {
     let image = broker.metadata().image();
-    let (mut denied, mut unknown) = (Vec::new(), Vec::new());
-    let topics = group.topics.map(|topics| {
-        let mut known = Vec::with_capacity(topics.len());
-        for mut topic in topics {
+    let mut denied = Vec::new();
+    let mut unknown = Vec::new();
+    if let Some(topics) = &mut group.topics {
+        topics.retain_mut(|topic| {
             if version >= TOPIC_IDS_FROM {
                 let Some(found) = image.topics.get(TopicId(topic.topic_id)) else {
                     unknown.push(refused(topic, ResponseError::UnknownTopicId));
-                    continue;
+                    return false;
                 };
-                topic.name = found.name().to_string();
+                topic.name = copy(found.name()).into();
             }
-            match broker.authorize(context, Operation::Describe, Resource::Topic(&topic.name)) {
-                true => known.push(
-                    offset_fetch_request::OffsetFetchRequestTopics::default()
-                        .with_name(StrBytes::from_string(topic.name).into())
-                        .with_partition_indexes(topic.partition_indexes),
-                ),
-                false => denied.push(refused(topic, ResponseError::TopicAuthorizationFailed)),
+            let is_allowed =
+                broker.authorize(context, Operation::Describe, Resource::Topic(&topic.name));
+            if !is_allowed {
+                denied.push(refused(topic, ResponseError::TopicAuthorizationFailed));
             }
-        }
-        known
-    });
-    let request = offset_fetch_request::OffsetFetchRequestGroup::default()
-        .with_group_id(StrBytes::from_string(group.group_id).into())
-        .with_member_id(group.member_id.map(StrBytes::from_string))
-        .with_member_epoch(group.member_epoch)
-        .with_topics(topics);
+            is_allowed
+        });
+    }
     denied.append(&mut unknown);
-    (request, denied)
+    (group, denied)
 }
 
-fn offsets(
-    topic: &offset_fetch_response::OffsetFetchResponseTopics,
-    topic_id: Uuid,
-) -> OffsetFetchResponseTopics {
-    let partitions = (topic.partitions.iter()).map(|partition| OffsetFetchResponsePartitions {
-        partition_index: partition.partition_index,
-        committed_offset: partition.committed_offset,
-        committed_leader_epoch: partition.committed_leader_epoch,
-        metadata: partition.metadata.as_deref().map(str::to_owned),
-        error_code: partition.error_code,
+fn refused(topic: &OffsetFetchRequestTopics, error: ResponseError) -> OffsetFetchResponseTopics {
+    let partitions = topic.partition_indexes.iter().map(|index| {
+        OffsetFetchResponsePartitions::default()
+            .with_partition_index(*index)
+            .with_committed_offset(-1)
+            .with_error_code(error.code())
     });
-    OffsetFetchResponseTopics {
-        name: topic.name.as_str().to_owned(),
-        topic_id,
-        partitions: partitions.collect(),
-    }
-}
-
-fn refused(topic: OffsetFetchRequestTopics, error: ResponseError) -> OffsetFetchResponseTopics {
-    let partitions = (topic.partition_indexes.iter()).map(|index| OffsetFetchResponsePartitions {
-        partition_index: *index,
-        committed_offset: -1,
-        error_code: error.code(),
-        ..Default::default()
-    });
-    OffsetFetchResponseTopics {
-        name: topic.name,
-        topic_id: topic.topic_id,
-        partitions: partitions.collect(),
-    }
+    OffsetFetchResponseTopics::default()
+        .with_name(topic.name.clone())
+        .with_topic_id(topic.topic_id)
+        .with_partitions(partitions.collect())
 }
 
 /// Convert a request before version 8 to the format for one of several groups.
 fn one_group(
-    group_id: String,
+    group_id: GroupId,
     topics: Option<&[OffsetFetchRequestTopic]>,
 ) -> OffsetFetchRequestGroup {
-    let topic = |topic: &OffsetFetchRequestTopic| OffsetFetchRequestTopics {
-        name: topic.name.clone(),
-        topic_id: Uuid::nil(),
-        partition_indexes: topic.partition_indexes.clone(),
+    let topic = |topic: &OffsetFetchRequestTopic| {
+        OffsetFetchRequestTopics::default()
+            .with_name(topic.name.clone())
+            .with_partition_indexes(topic.partition_indexes.clone())
     };
-    OffsetFetchRequestGroup {
-        group_id,
-        topics: topics.map(|topics| topics.iter().map(topic).collect()),
-        ..Default::default()
-    }
+    OffsetFetchRequestGroup::default()
+        .with_group_id(group_id)
+        .with_topics(topics.map(|topics| topics.iter().map(topic).collect()))
 }
 
 /// Convert the response to the format before version 8. Version 1 has no error for the whole response, so every
@@ -273,41 +235,37 @@ fn single_group_response(
     wanted: Option<Vec<OffsetFetchRequestTopic>>,
     group: OffsetFetchResponseGroup,
 ) -> OffsetFetchResponse {
-    let mut response = OffsetFetchResponse {
-        error_code: group.error_code,
-        ..Default::default()
+    let mut response = OffsetFetchResponse::default().with_error_code(group.error_code);
+    let mut add = |name, partitions| {
+        let topic = OffsetFetchResponseTopic::default().with_name(name);
+        response.topics.push(topic.with_partitions(partitions));
     };
     if group.error_code == 0 {
         for topic in group.topics {
-            response.topics.push(OffsetFetchResponseTopic {
-                name: topic.name,
-                partitions: topic.partitions.into_iter().map(old_partition).collect(),
-            });
+            add(
+                topic.name,
+                topic.partitions.into_iter().map(old_partition).collect(),
+            );
         }
     } else if version == 1 {
         for topic in wanted.unwrap_or_default() {
-            let partitions =
-                (topic.partition_indexes.iter()).map(|index| OffsetFetchResponsePartition {
-                    partition_index: *index,
-                    committed_offset: -1,
-                    error_code: group.error_code,
-                    ..Default::default()
-                });
-            response.topics.push(OffsetFetchResponseTopic {
-                name: topic.name,
-                partitions: partitions.collect(),
+            let partitions = topic.partition_indexes.iter().map(|index| {
+                OffsetFetchResponsePartition::default()
+                    .with_partition_index(*index)
+                    .with_committed_offset(-1)
+                    .with_error_code(group.error_code)
             });
+            add(topic.name, partitions.collect());
         }
     }
     response
 }
 
 fn old_partition(partition: OffsetFetchResponsePartitions) -> OffsetFetchResponsePartition {
-    OffsetFetchResponsePartition {
-        partition_index: partition.partition_index,
-        committed_offset: partition.committed_offset,
-        committed_leader_epoch: partition.committed_leader_epoch,
-        metadata: partition.metadata,
-        error_code: partition.error_code,
-    }
+    OffsetFetchResponsePartition::default()
+        .with_partition_index(partition.partition_index)
+        .with_committed_offset(partition.committed_offset)
+        .with_committed_leader_epoch(partition.committed_leader_epoch)
+        .with_metadata(partition.metadata)
+        .with_error_code(partition.error_code)
 }

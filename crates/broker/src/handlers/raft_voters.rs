@@ -7,10 +7,11 @@
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
+use ottla_protocol::messages::{
+    AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+};
 use uuid::Uuid;
 
 use super::{Errors, Handler, ThrottleTime};
@@ -48,14 +49,14 @@ impl Handler for AddRaftVoter {
         )
         .await
         {
-            return done.unwrap_or_else(|error| AddRaftVoterResponse {
-                error_code: error.code(),
-                error_message: Some(error_text(error)),
-                ..Default::default()
+            return done.unwrap_or_else(|error| {
+                AddRaftVoterResponse::default()
+                    .with_error_code(error.code())
+                    .with_error_message(Some(error_text(error).into()))
             });
         }
         let wanted = RequestedVoter {
-            cluster_id: request.cluster_id.map(StrBytes::from_string),
+            cluster_id: request.cluster_id,
             id: request.voter_id,
             directory: request.voter_directory_id,
         };
@@ -63,11 +64,9 @@ impl Handler for AddRaftVoter {
             Ok(()) => wanted.refuse_addition(broker.metadata()),
             Err(refusal) => refusal,
         };
-        AddRaftVoterResponse {
-            error_code: error.code(),
-            error_message: Some(message),
-            ..Default::default()
-        }
+        AddRaftVoterResponse::default()
+            .with_error_code(error.code())
+            .with_error_message(Some(message.into()))
     }
 }
 

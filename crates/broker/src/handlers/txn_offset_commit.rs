@@ -6,17 +6,16 @@
 //! TRANSACTION_ABORTABLE; v5 adds the group's partition to the transaction implicitly (KIP-890); v6 topic ids, and the
 //! errors of OffsetCommit for unknown groups and stale member epochs (KIP-1319).
 
+use std::mem;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::txn_offset_commit::{
-    TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition,
-    TxnOffsetCommitResponseTopic,
-};
 use ottla_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence};
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::txn_offset_commit_request as coordinator;
+use ottla_protocol::messages::txn_offset_commit_response::{
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
+use ottla_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::group_request::{ask, before_commit, offsets_of};
 use super::offset_topics::OffsetTopics;
@@ -26,7 +25,6 @@ use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
 use crate::client_usage::handles::invalid_request;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse};
-use crate::coordinator::group::transactional_offsets::request_topic;
 use crate::coordinator::shard::TransactionalProducer;
 use crate::coordinator::transaction::verification::{
     AddPartition, append_refusal, offset_commit_error,
@@ -106,8 +104,8 @@ fn sort_out(
     broker: &Broker,
     context: &RequestContext<'_>,
     version: i16,
-    request: TxnOffsetCommitRequest,
-) -> (coordinator::TxnOffsetCommitRequest, TxnOffsetCommitResponse) {
+    mut request: TxnOffsetCommitRequest,
+) -> (TxnOffsetCommitRequest, TxnOffsetCommitResponse) {
     let (id, group) = (&request.transactional_id, &request.group_id);
     let refusal = if !broker.authorize(context, Operation::Write, Resource::TransactionalId(id)) {
         Some(ResponseError::TransactionalIdAuthorizationFailed)
@@ -118,44 +116,35 @@ fn sort_out(
     };
     let image = broker.metadata().image();
     let mut topics = OffsetTopics::new(broker, context, &image, version >= TOPIC_IDS_FROM, refusal);
-    let mut known = coordinator::TxnOffsetCommitRequest::default()
-        .with_transactional_id(StrBytes::from_string(request.transactional_id).into())
-        .with_group_id(StrBytes::from_string(request.group_id).into())
-        .with_producer_id(request.producer_id.into())
-        .with_producer_epoch(request.producer_epoch)
-        .with_generation_id_or_member_epoch(request.generation_id_or_member_epoch)
-        .with_member_id(StrBytes::from_string(request.member_id))
-        .with_group_instance_id(request.group_instance_id.map(StrBytes::from_string));
     let mut response = TxnOffsetCommitResponse::default();
-    for wanted in request.topics {
-        let checked = topics.check(&wanted.name, wanted.topic_id, wanted.partitions, |it| {
+    request.topics.retain_mut(|wanted| {
+        let partitions = mem::take(&mut wanted.partitions);
+        let checked = topics.check(&wanted.name, wanted.topic_id, partitions, |it| {
             it.partition_index
         });
-        if let Some((topic, partitions)) = checked.accepted {
-            let offsets = partitions.into_iter().map(|it| {
-                coordinator::TxnOffsetCommitRequestPartition::default()
-                    .with_partition_index(it.partition_index)
-                    .with_committed_offset(it.committed_offset)
-                    .with_committed_leader_epoch(it.committed_leader_epoch)
-                    .with_committed_metadata(it.committed_metadata.map(StrBytes::from_string))
-            });
-            known
-                .topics
-                .push(request_topic(topic.name(), topic.id()).with_partitions(offsets.collect()));
-        }
         if let Some(codes) = checked.error_codes {
-            let result = |(partition_index, error_code)| TxnOffsetCommitResponsePartition {
-                partition_index,
-                error_code,
+            let result = |(index, code)| {
+                TxnOffsetCommitResponsePartition::default()
+                    .with_partition_index(index)
+                    .with_error_code(code)
             };
-            response.topics.push(TxnOffsetCommitResponseTopic {
-                name: wanted.name,
-                topic_id: wanted.topic_id,
-                partitions: codes.into_iter().map(result).collect(),
-            });
+            response.topics.push(
+                TxnOffsetCommitResponseTopic::default()
+                    .with_name(wanted.name.clone())
+                    .with_topic_id(wanted.topic_id)
+                    .with_partitions(codes.into_iter().map(result).collect()),
+            );
         }
-    }
-    (known, response)
+        let Some((topic, partitions)) = checked.accepted else {
+            return false;
+        };
+        // The coordinator stores both, and the request has only one of them.
+        wanted.name = copy(topic.name()).into();
+        wanted.topic_id = topic.id().0;
+        wanted.partitions = partitions;
+        true
+    });
+    (request, response)
 }
 
 /// Replace an error code that clients of earlier versions do not expect.
@@ -172,7 +161,7 @@ fn before_topic_ids(code: i16) -> i16 {
 async fn commit(
     broker: &Broker,
     version: i16,
-    request: coordinator::TxnOffsetCommitRequest,
+    request: TxnOffsetCommitRequest,
 ) -> Result<Vec<i16>, ResponseError> {
     if request.group_id.is_empty() {
         return Err(ResponseError::InvalidGroupId);

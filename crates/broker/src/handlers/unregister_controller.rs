@@ -5,9 +5,7 @@
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::unregister_controller::{
-    UnregisterControllerRequest, UnregisterControllerResponse,
-};
+use ottla_protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
@@ -33,10 +31,10 @@ impl Handler for UnregisterController {
         _: i16,
         request: UnregisterControllerRequest,
     ) -> UnregisterControllerResponse {
-        let refused = |error: ResponseError| UnregisterControllerResponse {
-            error_code: error.code(),
-            error_message: Some(error_text(error)),
-            ..Default::default()
+        let refused = |error: ResponseError| {
+            UnregisterControllerResponse::default()
+                .with_error_code(error.code())
+                .with_error_message(Some(error_text(error).into()))
         };
         if !broker.authorize(context, Operation::Alter, Resource::Cluster) {
             return refused(ResponseError::ClusterAuthorizationFailed);

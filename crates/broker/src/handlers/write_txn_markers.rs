@@ -10,11 +10,12 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::write_txn_markers::{
-    WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
-    WritableTxnMarkerTopicResult, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
-};
 use ottla_protocol::ids::{ProducerEpoch, ProducerId};
+use ottla_protocol::messages::write_txn_markers_request::WritableTxnMarker;
+use ottla_protocol::messages::write_txn_markers_response::{
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+};
+use ottla_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use ottla_protocol::record::EndTxnMarker;
 use tokio::time::Instant;
 
@@ -87,15 +88,13 @@ impl Handler for WriteTxnMarkers {
         let markers = markers.map(|marker| respond(marker, &mut results));
         // A marker without partitions has no result, unless the request is refused.
         let markers = markers.filter(|result| !is_allowed || !result.topics.is_empty());
-        WriteTxnMarkersResponse {
-            markers: markers.collect(),
-        }
+        WriteTxnMarkersResponse::default().with_markers(markers.collect())
     }
 }
 
 fn marker(wanted: &WritableTxnMarker) -> Marker {
     Marker {
-        id: ProducerId(wanted.producer_id),
+        id: ProducerId(wanted.producer_id.0),
         epoch: ProducerEpoch(wanted.producer_epoch),
         content: EndTxnMarker {
             committed: wanted.transaction_result,
@@ -114,24 +113,26 @@ fn respond(
     for topic in &wanted.topics {
         let written = topic.partition_indexes.iter().zip(&mut *results);
         let partitions: Vec<_> = written
-            .map(|(index, written)| WritableTxnMarkerPartitionResult {
-                partition_index: *index,
-                error_code: written
+            .map(|(index, written)| {
+                let code = written
                     .err()
-                    .map_or(0, |error| for_coordinator(error).code()),
+                    .map_or(0, |error| for_coordinator(error).code());
+                WritableTxnMarkerPartitionResult::default()
+                    .with_partition_index(*index)
+                    .with_error_code(code)
             })
             .collect();
         if !partitions.is_empty() {
-            topics.push(WritableTxnMarkerTopicResult {
-                name: topic.name.clone(),
-                partitions,
-            });
+            topics.push(
+                WritableTxnMarkerTopicResult::default()
+                    .with_name(topic.name.clone())
+                    .with_partitions(partitions),
+            );
         }
     }
-    WritableTxnMarkerResult {
-        producer_id: wanted.producer_id,
-        topics,
-    }
+    WritableTxnMarkerResult::default()
+        .with_producer_id(wanted.producer_id)
+        .with_topics(topics)
 }
 
 /// Replace the errors of the group coordinator. Apache Kafka's transaction coordinator does not expect them, and would leave

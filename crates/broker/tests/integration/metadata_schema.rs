@@ -133,8 +133,7 @@ fn compare(ours: &RecordSchema, theirs: &Value) {
     let theirs_flexible = text(theirs, "flexibleVersions").replace("none", "32767+");
     assert_eq!(theirs_flexible, flexible, "{name}");
     let (low, high) = versions(text(theirs, "validVersions"));
-    // Requests of versions that Kafka has removed are still supported, or those that the generated codec has are not
-    // part of the table.
+    // Requests of versions that Kafka has removed are still supported.
     if ours.name.ends_with("Record") || ours.name.ends_with("Value") {
         assert_eq!((low, ours.low), (0, 0), "{name}");
     }

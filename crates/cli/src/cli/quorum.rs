@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::add_raft_voter::{AddRaftVoterRequest, Listener};
 use ottla_protocol::ids::BrokerId;
-use ottla_protocol::messages::DescribeQuorumResponse;
+use ottla_protocol::messages::add_raft_voter_request::Listener;
 use ottla_protocol::messages::describe_quorum_response::PartitionData;
+use ottla_protocol::messages::{AddRaftVoterRequest, DescribeQuorumResponse};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -130,26 +130,20 @@ async fn add(
         .nodes
         .iter()
         .find_map(|node| node.listeners.first());
-    let listener = Listener {
-        name: known.map_or("CONTROLLER", |it| &it.name).to_owned(),
-        host: endpoint.host.clone(),
-        port: endpoint.port,
-    };
-    let request = AddRaftVoterRequest {
-        cluster_id: None,
-        timeout_ms: ADD_LIMIT.as_millis() as i32,
-        voter_id: id.0,
+    let listener = Listener::default()
+        .with_name(known.map_or_else(|| "CONTROLLER".into(), |it| it.name.clone()))
+        .with_host(endpoint.host.clone().into())
+        .with_port(endpoint.port);
+    let request = AddRaftVoterRequest::default()
+        .with_cluster_id(None)
+        .with_timeout_ms(ADD_LIMIT.as_millis() as i32)
+        .with_voter_id(id.0)
         // The request needs one, but Ottla's leader takes that of the node itself.
-        voter_directory_id: Uuid::max(),
-        listeners: vec![listener],
-        ..Default::default()
-    };
+        .with_voter_directory_id(Uuid::max())
+        .with_listeners(vec![listener]);
     let response = client.to_controller(&request, 0).await?;
-    let (message, what) = (
-        response.error_message.map(Into::into),
-        format!("voter {id}"),
-    );
-    check(response.error_code, message.as_ref(), &what)?;
+    let what = format!("voter {id}");
+    check(response.error_code, response.error_message.as_ref(), &what)?;
     report(
         json,
         &json!({"voter": id.0, "result": "added"}),

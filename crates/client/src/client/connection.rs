@@ -231,20 +231,7 @@ impl Connection {
         R::Response: Send + 'static,
     {
         let version = self.version::<R>(newest)?;
-        let frame = match R::KEY == ApiKey::ListOffsets as i16 {
-            // Its versions after those of the codec differ only in the timestamps that they allow.
-            true => {
-                let named = self.highest_version(R::KEY, version, newest)?;
-                let encode = |id| {
-                    Ok(with_version(
-                        &encode_request(version, id, self.client_id, request)?,
-                        named,
-                    ))
-                };
-                self.send_frame(&encode, limit)?
-            }
-            false => self.send_raw(request, version, limit)?,
-        };
+        let frame = self.send_raw(request, version, limit)?;
         let frame = self.reported_if_late(R::KEY, frame);
         let endpoint = self.endpoint.clone();
         Ok(Box::pin(async move {
@@ -450,14 +437,6 @@ fn lifetime(ms: i64) -> Option<Duration> {
         .ok()
         .filter(|ms| *ms > 0)
         .map(Duration::from_millis)
-}
-
-/// The frame of a request with another version in its header.
-fn with_version(frame: &[u8], version: i16) -> Bytes {
-    let mut frame = frame.to_vec();
-    // After length and API key.
-    frame[6..8].copy_from_slice(&version.to_be_bytes());
-    frame.into()
 }
 
 fn decode<R: Request>(

@@ -10,17 +10,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla_protocol::declared::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
-use ottla_protocol::declared::unregister_controller::{
-    UnregisterControllerRequest, UnregisterControllerResponse,
-};
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::{
-    AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterClientQuotasRequest,
-    AlterClientQuotasResponse, AlterConfigsRequest, AlterConfigsResponse,
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, AlterPartitionRequest,
-    AlterPartitionResponse, AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+    AddRaftVoterRequest, AddRaftVoterResponse, AllocateProducerIdsRequest,
+    AllocateProducerIdsResponse, AlterClientQuotasRequest, AlterClientQuotasResponse,
+    AlterConfigsRequest, AlterConfigsResponse, AlterPartitionReassignmentsRequest,
+    AlterPartitionReassignmentsResponse, AlterPartitionRequest, AlterPartitionResponse,
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, CreateAclsRequest,
     CreateAclsResponse, CreateDelegationTokenRequest, CreateDelegationTokenResponse,
     CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
@@ -30,7 +27,8 @@ use ottla_protocol::messages::{
     IncrementalAlterConfigsResponse, ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
     RenewDelegationTokenRequest, RenewDelegationTokenResponse, UnregisterBrokerRequest,
-    UnregisterBrokerResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
+    UnregisterBrokerResponse, UnregisterControllerRequest, UnregisterControllerResponse,
+    UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};

@@ -203,7 +203,7 @@ fn setting_a_field_that_the_version_does_not_have_is_an_error() {
 
 #[test]
 fn every_error_code_has_a_name() {
-    for code in (-1..=132).filter(|code| *code != 0) {
+    for code in (-1..=136).filter(|code| *code != 0) {
         let error = crate::ResponseError::try_from_code(code).unwrap();
         assert_eq!(error.code(), code);
         assert!(

@@ -17,21 +17,26 @@ use kafka_protocol::messages::list_offsets_response::{
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
+use kafka_protocol::messages::offset_fetch_response::{
+    OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
+    OffsetFetchResponseTopics,
+};
 use kafka_protocol::messages::{
     ApiVersionsRequest, DescribeConfigsRequest, FetchRequest, ListGroupsRequest,
-    ListOffsetsRequest, MetadataRequest, SaslHandshakeRequest,
+    ListOffsetsRequest, MetadataRequest, OffsetFetchRequest, SaslHandshakeRequest,
 };
 
 use super::shape::{
     Field, NEVER_FLEXIBLE, Shape, array, blob, fixed, fixeds, shape, structure, text, texts,
 };
 
-pub(super) static ALL: [&Shape; 7] = [
+pub(super) static ALL: [&Shape; 8] = [
     &FETCH,
     &METADATA,
     &LIST_OFFSETS,
     &DESCRIBE_CONFIGS,
     &LIST_GROUPS,
+    &OFFSET_FETCH,
     &API_VERSIONS,
     &SASL_HANDSHAKE,
 ];
@@ -177,6 +182,40 @@ static LIST_GROUPS: Shape = shape::<ListGroupsRequest>(
         ),
     ],
 );
+
+/// The partitions of versions before 8 have another type, with the same fields.
+const COMMITTED_TOPIC: &[Field] = &[
+    text("name").until(9),
+    fixed("topic_id", 16).since(10),
+    array::<OffsetFetchResponsePartitions>(
+        "partitions",
+        &[
+            fixed("partition_index, committed_offset", 12),
+            fixed("committed_leader_epoch", 4).since(5),
+            text("metadata"),
+            fixed("error_code", 2),
+        ],
+    ),
+];
+
+static OFFSET_FETCH: Shape = shape::<OffsetFetchRequest>(
+    6,
+    &[
+        fixed("throttle_time_ms", 4).since(3),
+        array::<OffsetFetchResponseTopic>("topics", COMMITTED_TOPIC).until(7),
+        fixed("error_code", 2).since(2).until(7),
+        array::<OffsetFetchResponseGroup>(
+            "groups",
+            &[
+                text("group_id"),
+                array::<OffsetFetchResponseTopics>("topics", COMMITTED_TOPIC),
+                fixed("error_code", 2),
+            ],
+        )
+        .since(8),
+    ],
+)
+.short_strings();
 
 const FEATURE: &[Field] = &[text("name"), fixed("versions", 4)];
 

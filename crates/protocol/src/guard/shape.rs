@@ -8,6 +8,8 @@ use std::mem::size_of;
 
 use kafka_protocol::protocol::Request;
 
+use crate::schema::MAX_STRING_LEN;
+
 /// For requests without flexible versions.
 pub(super) const NEVER_FLEXIBLE: i16 = i16::MAX;
 
@@ -22,6 +24,8 @@ pub(super) struct Shape {
     pub(super) fields: &'static [Field],
     /// The request carries records or long lists, so its frame may exceed the usual limit.
     pub(super) large: bool,
+    /// Maximum length of a string in bytes.
+    pub(super) max_text: usize,
 }
 
 /// A field and the versions that have it.
@@ -70,6 +74,7 @@ pub(super) const fn shape<R: Request>(flexible: i16, fields: &'static [Field]) -
         flexible,
         fields,
         large: false,
+        max_text: usize::MAX,
     }
 }
 
@@ -85,9 +90,10 @@ impl Shape {
         self
     }
 
-    /// Describe only this version of an API that is [`crate::declared`].
-    pub(super) const fn only(mut self, version: i16) -> Self {
-        (self.oldest, self.newest) = (version, version);
+    /// Reject strings that are too long for Kafka's decoders and for the records of the coordinators. In flexible
+    /// versions, the generated decoders accept any length.
+    pub(super) const fn short_strings(mut self) -> Self {
+        self.max_text = MAX_STRING_LEN;
         self
     }
 }

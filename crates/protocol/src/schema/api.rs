@@ -56,7 +56,7 @@ pub fn decode<M: ApiMessage>(input: &mut impl ByteBuf, version: i16) -> anyhow::
 ///
 /// ```ignore
 /// apis! {
-///     DeleteGroupsRequest => DeleteGroupsResponse: key 42, versions 0-3, flexible 2+;
+///     DescribeLogDirsRequest => DescribeLogDirsResponse: key 35, versions 0-5, flexible 2+;
 /// }
 /// ```
 #[doc(hidden)]

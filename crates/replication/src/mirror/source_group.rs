@@ -10,8 +10,8 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::declared::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
 };
-use ottla_protocol::declared::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup};
-use ottla_protocol::messages::{BrokerId, ListGroupsRequest};
+use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ottla_protocol::messages::{BrokerId, GroupId, ListGroupsRequest, OffsetFetchRequest};
 
 use crate::client::{Client, ClientError, Connection, check};
 use crate::computation::in_order::InOrder;
@@ -51,19 +51,18 @@ impl Fetched {
         code: i16,
         offset: i64,
         epoch: i32,
-        metadata: Option<String>,
+        metadata: Option<&str>,
     ) {
         let key = (topic.to_owned(), index);
         if let Some(error) = ResponseError::try_from_code(code) {
             self.errors.insert(key, error);
         } else if offset >= 0 {
-            let (metadata, has_epoch) = (metadata.unwrap_or_default(), epoch >= 0);
             self.offsets.insert(
                 key,
                 Committed {
                     offset,
-                    metadata,
-                    has_epoch,
+                    metadata: metadata.unwrap_or_default().to_owned(),
+                    has_epoch: epoch >= 0,
                 },
             );
         }
@@ -236,16 +235,14 @@ async fn ask_many(
     ids: &[String],
     require_stable: bool,
 ) -> Result<Vec<(String, Answer)>, ClientError> {
-    let groups = ids.iter().map(|id| OffsetFetchRequestGroup {
-        group_id: id.clone(),
-        topics: None,
-        ..Default::default()
+    let groups = ids.iter().map(|id| {
+        OffsetFetchRequestGroup::default()
+            .with_group_id(GroupId(id.clone().into()))
+            .with_topics(None)
     });
-    let request = OffsetFetchRequest {
-        groups: groups.collect(),
-        require_stable,
-        ..Default::default()
-    };
+    let request = OffsetFetchRequest::default()
+        .with_groups(groups.collect())
+        .with_require_stable(require_stable);
     let reported = connection
         .call(&request, MANY_GROUPS)
         .await?
@@ -260,11 +257,14 @@ async fn ask_many(
                         it.error_code,
                         it.committed_offset,
                         it.committed_leader_epoch,
-                        it.metadata,
+                        it.metadata.as_deref(),
                     );
                 }
             }
-            (group.group_id, answer(group.error_code, fetched))
+            (
+                group.group_id.to_string(),
+                answer(group.error_code, fetched),
+            )
         });
     Ok(reported.collect())
 }
@@ -276,12 +276,10 @@ async fn ask_one(
 ) -> Result<(String, Answer), ClientError> {
     let require_stable =
         must_be_stable && connection.version::<OffsetFetchRequest>(ONE_GROUP)? == ONE_GROUP;
-    let request = OffsetFetchRequest {
-        group_id,
-        topics: None,
-        require_stable,
-        ..Default::default()
-    };
+    let request = OffsetFetchRequest::default()
+        .with_group_id(GroupId(group_id.clone().into()))
+        .with_topics(None)
+        .with_require_stable(require_stable);
     let (response, mut fetched) = (
         connection.call(&request, ONE_GROUP).await?,
         Fetched::default(),
@@ -293,9 +291,9 @@ async fn ask_one(
                 it.error_code,
                 it.committed_offset,
                 it.committed_leader_epoch,
-                it.metadata,
+                it.metadata.as_deref(),
             );
         }
     }
-    Ok((request.group_id, answer(response.error_code, fetched)))
+    Ok((group_id, answer(response.error_code, fetched)))
 }

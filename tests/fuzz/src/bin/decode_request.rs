@@ -11,21 +11,13 @@ use ottla_protocol::{api, declared, fetch_request, guard, produce_request};
 
 /// The decoders that `ottla_protocol::declared` makes from its tables.
 const DECLARED: &[fn(i16, i16, &Bytes) -> bool] = &[
-    decode_as::<declared::add_raft_voter::AddRaftVoterRequest>,
-    decode_as::<declared::api_versions::ApiVersionsRequest>,
     decode_as::<declared::broker_heartbeat::BrokerHeartbeatRequest>,
-    decode_as::<declared::delete_groups::DeleteGroupsRequest>,
     decode_as::<declared::describe_log_dirs::DescribeLogDirsRequest>,
-    decode_as::<declared::offset_commit::OffsetCommitRequest>,
-    decode_as::<declared::offset_fetch::OffsetFetchRequest>,
     decode_as::<declared::share_acknowledge::ShareAcknowledgeRequest>,
     decode_as::<declared::share_fetch::ShareFetchRequest>,
     decode_as::<declared::streams_group_describe::StreamsGroupDescribeRequest>,
     decode_as::<declared::streams_group_heartbeat::StreamsGroupHeartbeatRequest>,
     decode_as::<declared::streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateRequest>,
-    decode_as::<declared::txn_offset_commit::TxnOffsetCommitRequest>,
-    decode_as::<declared::unregister_controller::UnregisterControllerRequest>,
-    decode_as::<declared::write_txn_markers::WriteTxnMarkersRequest>,
     decode_as::<declared::share_group_heartbeat::ShareGroupHeartbeatRequest>,
     decode_as::<declared::share_group_describe::ShareGroupDescribeRequest>,
     decode_as::<declared::initialize_share_group_state::InitializeShareGroupStateRequest>,

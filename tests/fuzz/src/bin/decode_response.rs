@@ -25,10 +25,10 @@ fuzz_target!(|data: &[u8]| {
         decode::<ListGroupsRequest>,
         decode::<ListOffsetsRequest>,
         decode::<MetadataRequest>,
+        decode::<OffsetFetchRequest>,
         decode::<SaslAuthenticateRequest>,
         decode::<SaslHandshakeRequest>,
         decode::<declared::describe_share_group_offsets::DescribeShareGroupOffsetsRequest>,
-        decode::<declared::offset_fetch::OffsetFetchRequest>,
     ];
     if let [api_key, version, frame @ ..] = data {
         for decode in decoders {

@@ -8,9 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use ottla_protocol::ids::BrokerId;
-use ottla_protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
+use ottla_protocol::messages::{
+    AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+};
 use ottla_quorum::{ChangeError, Peer};
 use tokio::time::timeout;
 
@@ -49,11 +50,9 @@ impl Handler for AddRaftVoter {
         request: AddRaftVoterRequest,
     ) -> AddRaftVoterResponse {
         let refusal = add(broker, context, request).await.err();
-        AddRaftVoterResponse {
-            error_code: refusal.as_ref().map_or(0, |(error, _)| error.code()),
-            error_message: refusal.map(|(_, message)| message),
-            ..Default::default()
-        }
+        AddRaftVoterResponse::default()
+            .with_error_code(refusal.as_ref().map_or(0, |(error, _)| error.code()))
+            .with_error_message(refusal.map(|(_, message)| message.into()))
     }
 }
 
@@ -63,7 +62,7 @@ async fn add(
     request: AddRaftVoterRequest,
 ) -> Result<(), VoterError> {
     let wanted = RequestedVoter {
-        cluster_id: request.cluster_id.map(Into::into),
+        cluster_id: request.cluster_id,
         id: request.voter_id,
         directory: request.voter_directory_id,
     };
@@ -77,8 +76,12 @@ async fn add(
         );
         return Err((ResponseError::InvalidRequest, message));
     };
-    let (node_id, host, port) = (BrokerId(wanted.id), listener.host, listener.port);
-    let address = Endpoint { host, port }.to_string();
+    let node_id = BrokerId(wanted.id);
+    let endpoint = Endpoint {
+        host: listener.host.to_string(),
+        port: listener.port,
+    };
+    let address = endpoint.to_string();
     let limit = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let added = (server.quorum).add_voter(Peer { node_id, address }, limit.min(MAX_WAIT));
     added.await.map_err(|error| match error {

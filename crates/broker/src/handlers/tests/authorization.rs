@@ -4,10 +4,8 @@
 
 use bytes::BytesMut;
 use ottla_protocol::ResponseError as E;
-use ottla_protocol::declared::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use ottla_protocol::declared::{
-    offset_commit, offset_fetch, share_acknowledge, share_fetch, streams_group_describe,
-    streams_group_heartbeat, txn_offset_commit,
+    share_acknowledge, share_fetch, streams_group_describe, streams_group_heartbeat,
 };
 use ottla_protocol::ids::{self, BrokerId, PartitionIndex, ProducerEpoch, Sequence, TopicId};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
@@ -425,6 +423,7 @@ async fn group_requests_need_an_operation_on_the_group() {
     let commit = {
         let topic = offset_commit_request::OffsetCommitRequestTopic::default()
             .with_name(topic(TOPIC))
+            .with_topic_id(ID)
             .with_partitions(vec![Default::default()]);
         OffsetCommitRequest::default()
             .with_group_id(group())
@@ -432,37 +431,14 @@ async fn group_requests_need_an_operation_on_the_group() {
     };
     let code = |response: &OffsetCommitResponse| response.topics[0].partitions[0].error_code;
     let needs = [(Read, g), (Read, Topic(TOPIC))];
-    check(9, commit, &needs, denied, code).await;
-    let commit = {
-        let topic = offset_commit::OffsetCommitRequestTopic {
-            topic_id: ID,
-            partitions: vec![Default::default()],
-            ..Default::default()
-        };
-        offset_commit::OffsetCommitRequest {
-            group_id: "g".to_owned(),
-            topics: vec![topic],
-            ..Default::default()
-        }
-    };
-    let code = |response: &offset_commit::OffsetCommitResponse| {
-        response.topics[0].partitions[0].error_code
-    };
+    check(9, commit.clone(), &needs, denied, code).await;
     check(10, commit, &needs, denied, code).await;
     let fetch = {
         let group = offset_fetch_request::OffsetFetchRequestGroup::default().with_group_id(group());
         OffsetFetchRequest::default().with_groups(vec![group])
     };
     let code = |response: &OffsetFetchResponse| response.groups[0].error_code;
-    check(9, fetch, &[(Describe, g)], denied, code).await;
-    let fetch = offset_fetch::OffsetFetchRequest {
-        groups: vec![offset_fetch::OffsetFetchRequestGroup {
-            group_id: "g".to_owned(),
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
-    let code = |response: &offset_fetch::OffsetFetchResponse| response.groups[0].error_code;
+    check(9, fetch.clone(), &[(Describe, g)], denied, code).await;
     check(10, fetch, &[(Describe, g)], denied, code).await;
 
     let describe = DescribeGroupsRequest::default().with_groups(vec![group()]);
@@ -479,9 +455,7 @@ async fn group_requests_need_an_operation_on_the_group() {
         response.groups[0].error_code
     };
     check(1, describe, &[(Describe, g)], denied, code).await;
-    let delete = DeleteGroupsRequest {
-        groups_names: vec!["g".to_owned()],
-    };
+    let delete = DeleteGroupsRequest::default().with_groups_names(vec![group()]);
     let code = |response: &DeleteGroupsResponse| response.results[0].error_code;
     check(3, delete, &[(Delete, g)], denied, code).await;
     let delete = OffsetDeleteRequest::default().with_group_id(group());
@@ -528,6 +502,7 @@ async fn transactions_need_write_on_their_transactional_id() {
     let commit = {
         let topic = txn_offset_commit_request::TxnOffsetCommitRequestTopic::default()
             .with_name(topic(TOPIC))
+            .with_topic_id(ID)
             .with_partitions(vec![Default::default()]);
         TxnOffsetCommitRequest::default()
             .with_transactional_id(transactional_id())
@@ -536,23 +511,7 @@ async fn transactions_need_write_on_their_transactional_id() {
     };
     let needs = [(Write, x), (Read, Group("g")), (Read, Topic(TOPIC))];
     let code = |response: &TxnOffsetCommitResponse| response.topics[0].partitions[0].error_code;
-    check(5, commit, &needs, denied, code).await;
-    let commit = {
-        let topic = txn_offset_commit::TxnOffsetCommitRequestTopic {
-            topic_id: ID,
-            partitions: vec![Default::default()],
-            ..Default::default()
-        };
-        txn_offset_commit::TxnOffsetCommitRequest {
-            transactional_id: "x".to_owned(),
-            group_id: "g".to_owned(),
-            topics: vec![topic],
-            ..Default::default()
-        }
-    };
-    let code = |response: &txn_offset_commit::TxnOffsetCommitResponse| {
-        response.topics[0].partitions[0].error_code
-    };
+    check(5, commit.clone(), &needs, denied, code).await;
     check(6, commit, &needs, denied, code).await;
     let describe =
         DescribeTransactionsRequest::default().with_transactional_ids(vec![transactional_id()]);

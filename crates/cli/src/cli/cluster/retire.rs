@@ -8,9 +8,8 @@ use std::io::{IsTerminal, stderr};
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::unregister_controller::UnregisterControllerRequest;
 use ottla_protocol::messages::describe_quorum_response::PartitionData;
-use ottla_protocol::messages::{BrokerId, UnregisterBrokerRequest};
+use ottla_protocol::messages::{BrokerId, UnregisterBrokerRequest, UnregisterControllerRequest};
 use serde_json::json;
 
 use super::layout::{self, Layout, running_brokers};
@@ -252,7 +251,7 @@ impl Retirement {
             }
         }
         // Only a later upgrade of features would notice this registration, and older controllers cannot remove it.
-        let request = UnregisterControllerRequest { controller_id: id };
+        let request = UnregisterControllerRequest::default().with_controller_id(id);
         let _optional = client.to_controller(&request, 0).await;
         eprintln!(
             "Node {id} is no longer a voter. Remove it from controller.quorum.voters on the other nodes. You need not restart them."

@@ -2,21 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use ottla_protocol::declared::write_txn_markers::{
-    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
-};
 use ottla_protocol::ids::{ProducerId, TopicPartition};
 use ottla_protocol::messages::describe_producers_request::TopicRequest;
 use ottla_protocol::messages::describe_producers_response::ProducerState;
 use ottla_protocol::messages::describe_transactions_response::TransactionState;
-use ottla_protocol::messages::{BrokerId, DescribeProducersRequest};
+use ottla_protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic,
+};
+use ottla_protocol::messages::{BrokerId, DescribeProducersRequest, WriteTxnMarkersRequest};
 use serde_json::json;
 
 use super::{coordinators, time, transactions};
 use crate::cli::connect::CommandError;
 use crate::cli::table::Table;
 use crate::cli::visibility;
-use crate::client::{Client, ClientError, PATIENCE, Retry, check, topic_partition};
+use crate::client::{Client, ClientError, PATIENCE, Retry, check, topic_name, topic_partition};
 use crate::mirror::batches::is_mirrored;
 use crate::telemetry::events::words::counted;
 
@@ -52,20 +52,16 @@ pub(super) async fn abort(client: &Client, producer: i64, json: bool) -> Result<
         )));
     }
     for ((partition, ..), (leader, state)) in &hanging {
-        let marker = WritableTxnMarker {
-            producer_id: producer,
-            producer_epoch: state.producer_epoch as i16,
-            transaction_result: false,
-            topics: vec![WritableTxnMarkerTopic {
-                name: partition.topic.clone(),
-                partition_indexes: vec![partition.partition.0],
-            }],
-            coordinator_epoch: state.coordinator_epoch.max(0),
-            transaction_version: 0,
-        };
-        let request = WriteTxnMarkersRequest {
-            markers: vec![marker],
-        };
+        let topic = WritableTxnMarkerTopic::default()
+            .with_name(topic_name(&partition.topic))
+            .with_partition_indexes(vec![partition.partition.0]);
+        let marker = WritableTxnMarker::default()
+            .with_producer_id(producer.into())
+            .with_producer_epoch(state.producer_epoch as i16)
+            .with_transaction_result(false)
+            .with_topics(vec![topic])
+            .with_coordinator_epoch(state.coordinator_epoch.max(0));
+        let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
         let response = client.broker(*leader).await?.call(&request, 1).await?;
         for topic in response.markers.iter().flat_map(|marker| &marker.topics) {
             for written in &topic.partitions {

@@ -4,18 +4,18 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::delete_groups::{DeletableGroupResult, DeleteGroupsResponse};
 use ottla_protocol::declared::streams_group_describe::{self, StreamsGroupDescribeResponse};
 use ottla_protocol::kafka_protocol::protocol::{Message, StrBytes};
 use ottla_protocol::messages::consumer_group_describe_response;
+use ottla_protocol::messages::delete_groups_response::DeletableGroupResult;
 use ottla_protocol::messages::describe_groups_response::DescribedGroup;
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 use ottla_protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 use ottla_protocol::messages::{
-    ConsumerGroupDescribeResponse, DescribeGroupsResponse, ListGroupsResponse, OffsetDeleteRequest,
-    OffsetDeleteResponse,
+    ConsumerGroupDescribeResponse, DeleteGroupsResponse, DescribeGroupsResponse,
+    ListGroupsResponse, OffsetDeleteRequest, OffsetDeleteResponse,
 };
 use ottla_protocol::schema::{Encoding, Field as _};
 
@@ -151,16 +151,11 @@ impl GroupShard {
         let results = ids.iter().map(|id| {
             let delete = || self.delete_group(id, &mut records);
             let outcome = *outcomes.entry(id).or_insert_with(delete);
-            DeletableGroupResult {
-                group_id: id.to_string(),
-                error_code: outcome.err().map_or(0, |error| error.code()),
-                error_message: None,
-            }
+            DeletableGroupResult::default()
+                .with_group_id(StrBytes::from_string(id.to_string()).into())
+                .with_error_code(outcome.err().map_or(0, |error| error.code()))
         });
-        let response = DeleteGroupsResponse {
-            results: results.collect(),
-            ..Default::default()
-        };
+        let response = DeleteGroupsResponse::default().with_results(results.collect());
         self.append_in_batches(
             records,
             AfterAppend::Reply(reply_to, Box::new(response.into())),

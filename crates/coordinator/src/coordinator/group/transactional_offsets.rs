@@ -1,14 +1,11 @@
 //! Offsets committed in a transaction (KIP-98, KIP-447): TxnOffsetCommit, and the transaction marker that commits or
 //! discards them.
 
-use bytes::Bytes;
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::TopicId;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
 use ottla_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
@@ -16,29 +13,10 @@ use ottla_protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use ottla_protocol::record::EndTxnMarker;
-use uuid::Uuid;
 
 use super::message::{AfterAppend, GroupResponse};
 use super::{Group, GroupShard, offsets};
 use crate::coordinator::shard::{Effect, ReplyTo, TransactionalProducer};
-
-/// The type of the shard's request is older than version 6, and has no field for the id of a topic. So the id is in this
-/// tagged field. The broker builds these requests itself, and never encodes them.
-const TOPIC_ID_TAG: i32 = 0;
-
-/// A topic of a request to the shard, whose offsets are stored with its id.
-#[doc(hidden)]
-pub fn request_topic(name: &str, id: TopicId) -> TxnOffsetCommitRequestTopic {
-    TxnOffsetCommitRequestTopic::default()
-        .with_name(StrBytes::from_string(name.to_owned()).into())
-        .with_unknown_tagged_field(TOPIC_ID_TAG, Bytes::copy_from_slice(id.0.as_bytes()))
-}
-
-/// The id from [`request_topic`]; zero if there is none.
-fn topic_id(topic: &TxnOffsetCommitRequestTopic) -> Uuid {
-    let bytes = topic.unknown_tagged_fields.get(&TOPIC_ID_TAG);
-    (bytes.and_then(|bytes| Uuid::from_slice(bytes).ok())).unwrap_or_default()
-}
 
 impl GroupShard {
     /// Handle TxnOffsetCommit: commit offsets as part of the producer's transaction.
@@ -140,7 +118,7 @@ fn plain_commit(request: &TxnOffsetCommitRequest) -> OffsetCommitRequest {
         });
         OffsetCommitRequestTopic::default()
             .with_name(topic.name.clone())
-            .with_topic_id(topic_id(topic))
+            .with_topic_id(topic.topic_id)
             .with_partitions(partitions.collect())
     });
     OffsetCommitRequest::default()

@@ -9,16 +9,17 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::write_txn_markers::{
-    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
-};
 use ottla_protocol::ids::{BrokerId, PartitionIndex};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
+use ottla_protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic,
+};
 use ottla_protocol::messages::{
     AddPartitionsToTxnRequest, ProducerId as WireId, TopicName, TransactionalId,
+    WriteTxnMarkersRequest,
 };
 
 use super::message::{Markers, Producer};
@@ -122,21 +123,19 @@ impl OtherBrokers {
             .iter()
             .map(|(topic, index)| (topic.to_string(), *index));
         let topics = by_topic.grouped().into_iter();
-        let topics = topics.map(|(name, partition_indexes)| WritableTxnMarkerTopic {
-            name,
-            partition_indexes,
+        let topics = topics.map(|(name, indexes)| {
+            WritableTxnMarkerTopic::default()
+                .with_name(TopicName(name.into()))
+                .with_partition_indexes(indexes)
         });
-        let marker = WritableTxnMarker {
-            producer_id: markers.producer.id.0,
-            producer_epoch: markers.producer.epoch.0,
-            transaction_result: markers.committed,
-            topics: topics.collect(),
-            coordinator_epoch,
-            transaction_version: i8::try_from(markers.client_version).unwrap_or(0),
-        };
-        let request = WriteTxnMarkersRequest {
-            markers: vec![marker],
-        };
+        let marker = WritableTxnMarker::default()
+            .with_producer_id(WireId(markers.producer.id.0))
+            .with_producer_epoch(markers.producer.epoch.0)
+            .with_transaction_result(markers.committed)
+            .with_topics(topics.collect())
+            .with_coordinator_epoch(coordinator_epoch)
+            .with_transaction_version(i8::try_from(markers.client_version).unwrap_or(0));
+        let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
         let response = self
             .brokers
             .call(leader, Lane::Markers, &request, WRITE_MARKERS)
@@ -145,8 +144,12 @@ impl OtherBrokers {
             let topics = response.markers.into_iter().flat_map(|one| one.topics);
             let results = topics.flat_map(|topic| {
                 let partitions = topic.partitions.into_iter();
-                partitions
-                    .map(move |one| ((topic.name.clone(), one.partition_index), one.error_code))
+                partitions.map(move |one| {
+                    (
+                        (topic.name.to_string(), one.partition_index),
+                        one.error_code,
+                    )
+                })
             });
             results.collect::<HashMap<_, _>>()
         });

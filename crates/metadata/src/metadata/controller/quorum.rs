@@ -1,9 +1,9 @@
 //! Requests about the quorum itself. On a node with a controller the handlers of these requests know the answers; only a
 //! broker has to ask another node.
 
-use ottla_protocol::declared::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use ottla_protocol::messages::{
-    DescribeQuorumRequest, DescribeQuorumResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+    AddRaftVoterRequest, AddRaftVoterResponse, DescribeQuorumRequest, DescribeQuorumResponse,
+    RemoveRaftVoterRequest, RemoveRaftVoterResponse,
 };
 
 use super::{Controller, Decision};

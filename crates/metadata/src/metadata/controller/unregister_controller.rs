@@ -2,15 +2,10 @@
 //! A node that is still a voter is registered again at once.
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::unregister_controller::{
-    UnregisterControllerRequest, UnregisterControllerResponse,
-};
+use ottla_protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 
 use super::{ApiError, Controller, Decision};
 use crate::metadata::record::{MetadataVersion, UnregisterControllerRecord};
-
-/// `Errors.CONTROLLER_ID_NOT_REGISTERED`.
-const CONTROLLER_ID_NOT_REGISTERED: ResponseError = ResponseError::Unknown(136);
 
 impl Controller<'_> {
     /// Handle UnregisterController.
@@ -26,13 +21,13 @@ impl Controller<'_> {
                     }
                     .into(),
                 ],
-                response: UnregisterControllerResponse::default(),
+                response: UnregisterControllerResponse::default().with_error_message(None),
             },
-            Err(error) => Decision::without_records(UnregisterControllerResponse {
-                error_code: error.error.code(),
-                error_message: error.message,
-                ..Default::default()
-            }),
+            Err(error) => Decision::without_records(
+                UnregisterControllerResponse::default()
+                    .with_error_code(error.error.code())
+                    .with_error_message(error.message.map(Into::into)),
+            ),
         }
     }
 
@@ -50,7 +45,10 @@ impl Controller<'_> {
             true => Ok(()),
             false => {
                 let message = format!("Controller ID {id} is not currently registered.");
-                Err(ApiError::new(CONTROLLER_ID_NOT_REGISTERED, message))
+                Err(ApiError::new(
+                    ResponseError::ControllerIdNotRegistered,
+                    message,
+                ))
             }
         }
     }

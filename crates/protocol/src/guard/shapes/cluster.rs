@@ -1,16 +1,29 @@
 //! Shapes of requests for the cluster.
 
+use kafka_protocol::messages::add_raft_voter_request::Listener;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
-    AlterClientQuotasRequest, DescribeClientQuotasRequest, DescribeClusterRequest,
-    DescribeQuorumRequest, GetTelemetrySubscriptionsRequest, PushTelemetryRequest,
-    RemoveRaftVoterRequest, UnregisterBrokerRequest, UpdateFeaturesRequest,
+    AddRaftVoterRequest, AlterClientQuotasRequest, ApiVersionsRequest, DescribeClientQuotasRequest,
+    DescribeClusterRequest, DescribeQuorumRequest, GetTelemetrySubscriptionsRequest,
+    PushTelemetryRequest, RemoveRaftVoterRequest, UnregisterBrokerRequest,
+    UnregisterControllerRequest, UpdateFeaturesRequest,
 };
 
 use crate::guard::shape::{Shape, array, blob, fixed, shape, text};
+
+pub(super) static API_VERSIONS: Shape = shape::<ApiVersionsRequest>(
+    3,
+    &[
+        text("client_software_name").since(3),
+        text("client_software_version").since(3),
+        text("cluster_id").since(5),
+        fixed("node_id", 4).since(5),
+    ],
+)
+.short_strings();
 
 pub(super) static DESCRIBE_CLUSTER: Shape = shape::<DescribeClusterRequest>(
     0,
@@ -51,6 +64,20 @@ pub(super) static UPDATE_FEATURES: Shape = shape::<UpdateFeaturesRequest>(
 
 pub(super) static UNREGISTER_BROKER: Shape =
     shape::<UnregisterBrokerRequest>(0, &[fixed("broker_id", 4)]);
+
+pub(super) static UNREGISTER_CONTROLLER: Shape =
+    shape::<UnregisterControllerRequest>(0, &[fixed("controller_id", 4)]);
+
+pub(super) static ADD_RAFT_VOTER: Shape = shape::<AddRaftVoterRequest>(
+    0,
+    &[
+        text("cluster_id"),
+        fixed("timeout_ms, voter_id, voter_directory_id", 24),
+        array::<Listener>("listeners", &[text("name"), text("host"), fixed("port", 2)]),
+        fixed("ack_when_committed", 1).since(1),
+    ],
+)
+.short_strings();
 
 pub(super) static REMOVE_RAFT_VOTER: Shape = shape::<RemoveRaftVoterRequest>(
     0,

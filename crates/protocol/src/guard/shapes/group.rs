@@ -9,16 +9,20 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+};
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DescribeGroupsRequest,
-    FindCoordinatorRequest, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest,
-    ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
-    SyncGroupRequest,
+    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DeleteGroupsRequest,
+    DescribeGroupsRequest, FindCoordinatorRequest, HeartbeatRequest, JoinGroupRequest,
+    LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest,
+    OffsetFetchRequest, SyncGroupRequest,
 };
 
-use crate::guard::shape::{NEVER_FLEXIBLE, Shape, array, blob, fixed, fixeds, shape, text, texts};
+use crate::guard::shape::{
+    Field, NEVER_FLEXIBLE, Shape, array, blob, fixed, fixeds, shape, text, texts,
+};
 
 pub(super) static FIND_COORDINATOR: Shape = shape::<FindCoordinatorRequest>(
     3,
@@ -105,21 +109,28 @@ pub(super) static LIST_GROUPS: Shape = shape::<ListGroupsRequest>(
     ],
 );
 
-/// Only version 1, which is converted before it is decoded. The others have a table.
-pub(super) static OFFSET_COMMIT_1: Shape = shape::<OffsetCommitRequest>(
+pub(super) static DELETE_GROUPS: Shape =
+    shape::<DeleteGroupsRequest>(2, &[texts("groups_names")]).short_strings();
+
+pub(super) static OFFSET_COMMIT: Shape = shape::<OffsetCommitRequest>(
     8,
     &[
         text("group_id"),
-        fixed("generation_id", 4),
+        fixed("generation_id_or_member_epoch", 4),
         text("member_id"),
+        text("group_instance_id").since(7),
+        fixed("retention_time_ms", 8).since(2).until(4),
         array::<OffsetCommitRequestTopic>(
             "topics",
             &[
-                text("name"),
+                text("name").until(9),
+                fixed("topic_id", 16).since(10),
                 array::<OffsetCommitRequestPartition>(
                     "partitions",
                     &[
-                        fixed("partition_index, committed_offset, commit_timestamp", 20),
+                        fixed("partition_index, committed_offset", 12),
+                        fixed("committed_leader_epoch", 4).since(6),
+                        fixed("commit_timestamp", 8).until(1),
                         text("committed_metadata"),
                     ],
                 ),
@@ -127,20 +138,38 @@ pub(super) static OFFSET_COMMIT_1: Shape = shape::<OffsetCommitRequest>(
         ),
     ],
 )
-.only(1)
+.served_since(1)
+.short_strings()
 .large();
 
-/// Only version 1, because a table cannot say that its topics may not be null.
-pub(super) static OFFSET_FETCH_1: Shape = shape::<OffsetFetchRequest>(
+pub(super) static OFFSET_FETCH: Shape = shape::<OffsetFetchRequest>(
     6,
     &[
-        text("group_id"),
-        array::<OffsetFetchRequestTopic>("topics", &[text("name"), fixeds("partition_indexes", 4)])
-            .nullable_since(2),
+        text("group_id").until(7),
+        array::<OffsetFetchRequestTopic>("topics", FETCHED_TOPIC)
+            .nullable_since(2)
+            .until(7),
+        array::<OffsetFetchRequestGroup>(
+            "groups",
+            &[
+                text("group_id"),
+                text("member_id").since(9),
+                fixed("member_epoch", 4).since(9),
+                array::<OffsetFetchRequestTopics>("topics", FETCHED_TOPIC),
+            ],
+        )
+        .since(8),
+        fixed("require_stable", 1).since(7),
     ],
 )
-.only(1)
+.short_strings()
 .large();
+
+const FETCHED_TOPIC: &[Field] = &[
+    text("name").until(9),
+    fixed("topic_id", 16).since(10),
+    fixeds("partition_indexes", 4),
+];
 
 pub(super) static OFFSET_DELETE: Shape = shape::<OffsetDeleteRequest>(
     NEVER_FLEXIBLE,

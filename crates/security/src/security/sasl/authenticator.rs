@@ -7,12 +7,11 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use ottla_protocol::ResponseError;
 use ottla_protocol::api::{self as wire, RequestPrefix};
-use ottla_protocol::declared::api_versions::ApiVersionsResponse;
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::kafka_protocol::protocol::{Encodable, HeaderVersion, Request, StrBytes};
 use ottla_protocol::messages::{
-    ApiKey, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
-    SaslHandshakeResponse,
+    ApiKey, ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse,
+    SaslHandshakeRequest, SaslHandshakeResponse,
 };
 
 use super::gssapi::{self, Acceptor, GssapiSaslServer};
@@ -433,10 +432,7 @@ fn illegal_state(prefix: RequestPrefix) -> Failure<LoginError> {
     };
     let response = match api {
         ApiKey::ApiVersions => {
-            let response = ApiVersionsResponse {
-                error_code: code,
-                ..Default::default()
-            };
+            let response = ApiVersionsResponse::default().with_error_code(code);
             // An unknown version is answered in the format of version 0.
             let oldest = RequestPrefix {
                 api_version: 0,

@@ -1,6 +1,5 @@
-use ottla_protocol::declared::unregister_controller::UnregisterControllerRequest;
-use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
+use ottla_protocol::messages::{CreateTopicsRequest, UnregisterControllerRequest};
 
 use super::*;
 use crate::metadata::image::LeaderRecoveryState;
@@ -246,7 +245,7 @@ fn the_active_controller_unregisters_its_own_id_only_if_it_is_no_broker() {
 fn controllers_that_have_left_can_be_unregistered() {
     let mut cluster = Cluster::new();
     let unregister = |cluster: &mut Cluster, controller_id| {
-        let request = UnregisterControllerRequest { controller_id };
+        let request = UnregisterControllerRequest::default().with_controller_id(controller_id);
         let response = cluster.run(|controller| controller.unregister_controller(&request));
         response.error_code
     };
