@@ -3,8 +3,8 @@
 //!
 //! These are Ottla's own APIs, and those of Kafka's for which a table serves better than the generated types:
 //!
-//! - The APIs of share groups and streams groups, whose coordinators keep parts of the requests. A table decodes to owned
-//!   strings, whereas a generated string keeps its whole frame in memory.
+//! - The APIs of share groups and streams groups, whose coordinators keep parts of the requests. A table decodes to
+//!   owned strings, whereas a generated string keeps its whole frame in memory.
 //! - DescribeLogDirs, because the generated codec lacks version 0, which old clients and old mirror sources need.
 //! - BrokerHeartbeat, because the generated encoder silently omits failed directories from a version without them.
 //!
