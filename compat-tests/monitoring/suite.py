@@ -1,8 +1,11 @@
 """Prometheus' own tools read the page of metrics and the alert rules; a Prometheus that scrapes a busy broker has data for each query
 of the dashboards."""
 
+import base64
 import math
+import random
 import re
+import struct
 import subprocess
 import tempfile
 import time
@@ -13,7 +16,7 @@ from itertools import combinations
 from pathlib import Path
 from typing import Any
 
-from harness import session, tools, wire
+from harness import schema, session, tools, wire
 from harness.broker import free_port
 from harness.context import Context
 from harness.secured import Secured
@@ -105,6 +108,56 @@ def page_is_read(context: Context) -> None:
     assert code in (0, 3), output
     wrong = [line for line in output.splitlines() if not ASKED_FOR.search(line)]
     assert not wrong, wrong[:5]
+
+
+def protobuf_field(number: int, content: bytes) -> bytes:
+    return bytes([number << 3 | 2]) + wire.uvarint(len(content)) + content
+
+
+def pushed_metrics(seed: int) -> bytes:
+    """300 gauges in OpenTelemetry's format, whose names and attributes have what is special in Prometheus' format."""
+    pick = random.Random(seed)
+    pieces = ["_", "__", "__name__", "name", "le", "quantile", "metric", "job", "1", "a", ".", " ", "#", ",", "=", "{", "}", '"',
+              "\\", "\n", "\r", "\0", "\xe4", "\U0001f600"]
+
+    def text() -> bytes:
+        return "".join(pick.choices(pieces, k=pick.randrange(4))).encode()
+
+    gauges = b""
+    for _ in range(300):
+        point = b"\x21" + struct.pack("<d", pick.choice([1, -0.0, 1e308, 5e-324, math.inf, -math.inf, math.nan]))
+        for _ in range(pick.randrange(4)):
+            point += protobuf_field(7, protobuf_field(1, text()) + protobuf_field(2, protobuf_field(1, text())))
+        gauges += protobuf_field(2, protobuf_field(1, text()) + protobuf_field(5, protobuf_field(1, point)))
+    return protobuf_field(1, protobuf_field(2, gauges))
+
+
+@SUITE.case
+def no_client_breaks_the_page(context: Context) -> None:
+    """With generated names and values from a client, `promtool check metrics` and a scrape accept the page."""
+    port = free_port()
+    broker = context.own_broker({"ottla.http.listener": f"127.0.0.1:{port}", "ottla.http.password": PAGE_PASSWORD,
+                                 "ottla.client.metrics.enable": "true"})
+    with wire.Connection(broker.bootstrap) as connection:
+        connection.call(schema.INCREMENTAL_ALTER_CONFIGS, 1, {"resources": [
+            {"resource_type": 16, "resource_name": "all", "configs": [{"name": "metrics", "config_operation": 0, "value": "*"}]}]})
+        for seed in range(5):
+            known = connection.call(schema.GET_TELEMETRY_SUBSCRIPTIONS, 0, {"client_instance_id": wire.NO_UUID})
+            pushed = connection.call(schema.PUSH_TELEMETRY, 0, {
+                "client_instance_id": known["client_instance_id"], "subscription_id": known["subscription_id"], "metrics": pushed_metrics(seed)})
+            assert pushed["error_code"] == 0, pushed
+    login = base64.b64encode(f"ottla:{PAGE_PASSWORD}".encode()).decode()
+    request = urllib.request.Request(f"http://127.0.0.1:{port}/metrics", headers={"Authorization": f"Basic {login}"})
+    with urllib.request.urlopen(request, timeout=10) as answer:
+        page = answer.read().decode()
+    code, output = promtool("check", "metrics", page=page)
+    assert code in (0, 3) and not re.search(r"(?m)^ottla_client_metric .*label$", output), output[:1000]
+    written = page.count("\nottla_client_metric{")
+    prometheus = Prometheus(Path(tempfile.mkdtemp(dir=context.temp())) / "prometheus", [f"127.0.0.1:{port}"])
+    context.on_close(prometheus.close)
+    prometheus.wait_for_data()
+    scraped = prometheus.query("ottla_client_metric")
+    assert len(scraped) == written > 1000, (len(scraped), written)
 
 
 @SUITE.case

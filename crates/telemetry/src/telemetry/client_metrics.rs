@@ -11,6 +11,7 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
 use uuid::Uuid;
 
+use super::page::ClientLabels;
 use super::{Collect, Name, Page};
 use crate::lock::lock;
 
@@ -58,7 +59,7 @@ struct Client {
 }
 
 /// Metric name and attributes.
-type Series = (String, Vec<(String, String)>);
+type Series = (String, ClientLabels);
 
 /// A push, without its metrics.
 #[derive(Clone, Copy, Debug)]
@@ -191,7 +192,8 @@ impl State {
         let Some(client) = self.clients.get_mut(&client) else {
             return;
         };
-        let series = (point.metric, point.attributes);
+        let labels = ClientLabels::new(Name::ClientMetric, point.attributes);
+        let series = (point.metric, labels);
         let is_full = self.series >= MAX_SERIES || client.series.len() >= MAX_SERIES_PER_CLIENT;
         match client.series.get_mut(&series) {
             Some(value) if point.is_delta => *value += point.value,
@@ -339,6 +341,38 @@ mod tests {
         let text = page(&metrics, 1);
         assert!(text.lines().any(|line| line == series), "{text}");
         assert!(!page(&metrics, 61).contains("a.b"));
+    }
+
+    #[test]
+    fn attributes_become_labels_that_prometheus_accepts() {
+        let labels = |attributes: &[(&str, &str)]| {
+            let metrics = ClientMetrics::default();
+            metrics
+                .subscribe(&client(ID), &requested(10_000), Duration::ZERO)
+                .unwrap();
+            for attribute in attributes {
+                let data = otlp::tests::push("m", *attribute, 1.0, 2);
+                metrics.store(ID, &data).unwrap();
+            }
+            let text = page(&metrics, 1);
+            let series = text
+                .lines()
+                .filter_map(|line| line.split_once("metric=\"m\""));
+            series.map(|(_, rest)| rest).collect::<String>()
+        };
+        for (name, label) in [
+            ("__name__", "key___name__"),
+            ("..name..", "key___name__"),
+            ("\u{e4}\u{f6}", "key___"),
+            ("le", "key_le"),
+            ("quantile", "key_quantile"),
+            ("1st", "_1st"),
+        ] {
+            assert_eq!(labels(&[(name, "v")]), format!(",{label}=\"v\"}} 1"));
+        }
+        // Prometheus would see each of these as one series that occurs several times.
+        assert_eq!(labels(&[("a.b", "v"), ("a-b", "v")]), ",a_b=\"v\"} 1");
+        assert_eq!(labels(&[("a", ""), ("", "v"), ("client.id", "v")]), "} 1");
     }
 
     #[test]

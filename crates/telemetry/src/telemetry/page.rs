@@ -92,6 +92,26 @@ impl Labels {
     }
 }
 
+/// Labels that a client has chosen, in a form that Prometheus accepts. Two of them are equal exactly if Prometheus takes
+/// them for the same series.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ClientLabels(Vec<(String, String)>);
+
+impl ClientLabels {
+    /// Drops the attributes without a name or a value, and those whose label `metric` or an earlier attribute has.
+    pub(super) fn new(metric: Name, attributes: Vec<(String, String)>) -> Self {
+        let mut labels: Vec<_> = attributes
+            .into_iter()
+            .filter(|(name, value)| !name.is_empty() && !value.is_empty())
+            .map(|(name, value)| (label_name(&name), value))
+            .filter(|(name, _)| !metric.metric().labels.contains(&name.as_str()))
+            .collect();
+        labels.sort_by(|one, other| one.0.cmp(&other.0));
+        labels.dedup_by(|later, earlier| later.0 == earlier.0);
+        Self(labels)
+    }
+}
+
 impl Page {
     /// An empty page. Without `partitions`, metrics with a series per partition are omitted.
     pub fn new(monotonic: Duration, now: Timestamp, partitions: bool) -> Self {
@@ -194,28 +214,20 @@ impl Page {
         );
     }
 
-    /// Adds a gauge with further labels that depend on the sample. Characters that label names cannot have are replaced,
-    /// and a label whose name exists already is left out.
-    pub fn float_with(
+    /// Adds a gauge with further labels that a client has chosen.
+    pub(super) fn float_with(
         &mut self,
         name: Name,
         labels: &[&str],
-        more: &[(String, String)],
+        more: &ClientLabels,
         value: f64,
     ) {
         let mut labels = Labels::of(name, labels);
-        let mut names: Vec<String> = labels.names.iter().map(|name| (*name).to_owned()).collect();
         labels.text.pop();
-        // A client has chosen them.
         labels.has_names = true;
-        for (label, value) in more {
-            let label = label_name(label);
-            if label.is_empty() || names.contains(&label) {
-                continue;
-            }
+        for (label, value) in &more.0 {
             labels.text.push(',');
-            push_label(&mut labels.text, &label, value);
-            names.push(label);
+            push_label(&mut labels.text, label, value);
         }
         labels.text.push('}');
         self.put(name, &labels, value);
@@ -307,11 +319,18 @@ fn escapable(value: &str) -> String {
     value.replace('\\', "\\\\")
 }
 
-/// The exporter would replace a leading digit, so that `1st` and `2st` would get the same name.
+/// A valid label name for `text`, which Prometheus does not reserve.
 fn label_name(text: &str) -> String {
-    match text.starts_with(|first: char| first.is_ascii_digit()) {
-        true => sanitize_label_key(&format!("_{text}")),
-        false => sanitize_label_key(text),
+    // The exporter would replace a leading digit, so that `1st` and `2st` would get the same name.
+    let name = if text.starts_with(|first: char| first.is_ascii_digit()) {
+        sanitize_label_key(&format!("_{text}"))
+    } else {
+        sanitize_label_key(text)
+    };
+    if name.starts_with("__") || ["le", "quantile"].contains(&name.as_str()) {
+        format!("key_{name}")
+    } else {
+        name
     }
 }
 
