@@ -9,5 +9,5 @@ mod connector;
 pub mod credentials;
 pub mod endpoints;
 pub mod options;
-mod retries;
+pub mod retries;
 pub mod transport;

@@ -67,7 +67,8 @@ pub trait Store: Send + Sync {
     }
     /// Delete objects. Those that do not exist are no error.
     fn delete(&self, keys: &[String]) -> Result<(), StoreError>;
-    /// Visit key and size of each object whose key begins with `prefix`, in no particular order.
+    /// Visit key and size of each object whose key begins with `prefix`, in no particular order. Keys that
+    /// [`Self::put`] would refuse may be left out.
     fn list(&self, prefix: &str, visit: &mut dyn FnMut(&str, u64)) -> Result<(), StoreError>;
     /// Make all calls fail soon.
     fn close(&self) {}

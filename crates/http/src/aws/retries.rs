@@ -2,13 +2,18 @@
 //!
 //! A broker gives up within seconds, because its next turn or the next fetch tries again. A command has no next turn, so it
 //! goes on for about two minutes. But it does not wait that long for an address that it has never reached.
+//!
+//! `object_store` does the retrying. It decides by the status, whereas the standard mode of the AWS SDKs also looks at the
+//! error code, so [`is_transient`] adds those codes.
 
 use std::collections::HashMap;
+use std::io;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use hyper::Uri;
 use hyper::http::uri::Authority;
+use hyper::{StatusCode, Uri};
+use object_store::client::{HttpError, HttpErrorKind};
 use object_store::{BackoffConfig, RetryConfig};
 
 use crate::lock::lock;
@@ -20,6 +25,50 @@ const BUDGET: Duration = Duration::from_secs(60 * 60);
 const FIRST_ATTEMPTS: u32 = 3;
 /// The number of addresses that are remembered. There are only those of the store, of its keys, and of redirects.
 const MAX_ADDRESSES: usize = 16;
+
+/// A command gives up a request that has timed out this often in a row: after two minutes, with the default timeout.
+const SILENT_ATTEMPTS: u32 = 4;
+/// The number of timed-out requests that are remembered; more than a command has in flight.
+const MAX_SILENT_REQUESTS: usize = 256;
+/// The codes that the standard mode of the AWS SDKs retries under any status, and those for which S3 asks to try again.
+const TRANSIENT_CODES: [&str; 23] = [
+    "BandwidthLimitExceeded",
+    "ConditionalRequestConflict",
+    "EC2ThrottledException",
+    "IDPCommunicationError",
+    "InternalError",
+    "KMS.KMSInternalException",
+    "KMS.ThrottlingException",
+    "LimitExceededException",
+    "OperationAborted",
+    "PriorRequestNotComplete",
+    "ProvisionedThroughputExceededException",
+    "RequestLimitExceeded",
+    "RequestThrottled",
+    "RequestThrottledException",
+    "RequestTimeout",
+    "RequestTimeoutException",
+    "ServiceUnavailable",
+    "SlowDown",
+    "ThrottledException",
+    "Throttling",
+    "ThrottlingException",
+    "TooManyRequestsException",
+    "TransactionInProgressException",
+];
+
+/// Whether a request should be repeated after an error with this status and code.
+pub fn is_transient(status: StatusCode, code: &str) -> bool {
+    status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED
+        || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status)
+        || TRANSIENT_CODES.contains(&code)
+}
+
+/// An error after which the library repeats the request, whatever its method.
+pub fn retried(status: StatusCode, reason: &str) -> HttpError {
+    let error = io::Error::other(format!("status {status}: {reason}"));
+    HttpError::new(HttpErrorKind::Request, error)
+}
 
 /// A request is signed only once, so all its pauses together must stay below the 15 minutes for which that is valid.
 pub(super) fn config(is_for_command: bool) -> RetryConfig {
@@ -39,14 +88,31 @@ pub(super) fn config(is_for_command: bool) -> RetryConfig {
     }
 }
 
-/// For each address that a command has tried, its failed attempts to connect; `None` once one has worked.
+/// What a command knows about the attempts that got no answer.
 #[derive(Debug, Default)]
-pub(super) struct Contacts(Mutex<HashMap<Option<Authority>, Option<u32>>>);
+pub(super) struct Contacts {
+    /// For each address that it has tried, its failed attempts to connect; `None` once one has worked.
+    addresses: Mutex<HashMap<Option<Authority>, Option<u32>>>,
+    /// How often each request has timed out in a row.
+    timeouts: Mutex<HashMap<Uri, u32>>,
+}
 
 impl Contacts {
+    /// Note that a request has timed out. True if it should be repeated.
+    pub(super) fn note_timeout(&self, to: &Uri) -> bool {
+        let mut timeouts = lock(&self.timeouts);
+        if timeouts.len() > MAX_SILENT_REQUESTS {
+            timeouts.clear();
+        }
+        let count = timeouts.entry(to.clone()).or_default();
+        *count += 1;
+        *count < SILENT_ATTEMPTS
+    }
+
     /// Note an attempt to connect. True if the address seems to be wrong.
     pub(super) fn note(&self, to: &Uri, has_connected: bool) -> bool {
-        let mut known = lock(&self.0);
+        lock(&self.timeouts).remove(to);
+        let mut known = lock(&self.addresses);
         if known.len() > MAX_ADDRESSES {
             known.clear();
         }

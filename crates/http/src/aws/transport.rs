@@ -29,12 +29,12 @@ use super::agent::AgentToken;
 use super::connector::{self, Connector};
 use super::credentials::Credentials;
 use super::options::AwsOptions;
-use super::retries::Contacts;
+use super::retries::{Contacts, is_transient, retried};
 
 /// S3 closes connections that are idle for 20 s.
 const IDLE_LIMIT: Duration = Duration::from_secs(15);
-/// Bytes of an error that are read.
-const MAX_ERROR: usize = 64 << 10;
+/// Bytes of a document that are read. The largest is a page of a listing, with 1,000 escaped keys of up to 1 KiB.
+const MAX_DOCUMENT: usize = 16 << 20;
 /// An upload has made progress when the connection takes another piece of this size.
 const PIECE: usize = 64 << 10;
 
@@ -86,7 +86,12 @@ impl Transport {
                 biased;
                 answer = &mut answer => break answer,
                 () = progress.notified() => {}
-                () = tokio::time::sleep(self.timeout) => return Err(timed_out()),
+                () = tokio::time::sleep(self.timeout) => {
+                    // A broker's next turn tries again, so a silent store costs it the timeout only once.
+                    let is_repeated = self.contacts.as_ref().is_some_and(|it| it.note_timeout(&to));
+                    let kind = if is_repeated { HttpErrorKind::Request } else { HttpErrorKind::Unknown };
+                    return Err(timed_out(kind));
+                }
             }
         };
         let has_connected = !answer.as_ref().is_err_and(|error| error.is_connect());
@@ -120,19 +125,19 @@ impl HttpService for Transport {
             return Ok(HttpResponse::from_parts(head, HttpResponseBody::new(body)));
         }
         let body = collect(body).await.unwrap_or_default();
-        Ok(HttpResponse::from_parts(
-            head,
-            error_code(&body).to_owned().into(),
-        ))
+        let code = error_code(&body);
+        if is_transient(head.status, code) {
+            return Err(retried(head.status, code));
+        }
+        Ok(HttpResponse::from_parts(head, code.to_owned().into()))
     }
 }
 
-/// The text of a short body, such as that of an error.
+/// The text of a document, such as an error or a listing. If it breaks off, the library repeats the request.
 pub fn collect(body: TimedBody) -> Pin<Box<dyn Future<Output = Result<String, HttpError>> + Send>> {
-    let collected = Limited::new(body, MAX_ERROR).collect();
+    let collected = Limited::new(body, MAX_DOCUMENT).collect();
     Box::pin(async {
-        let all =
-            (collected.await).map_err(|error| described(HttpErrorKind::Interrupted, &*error))?;
+        let all = (collected.await).map_err(|error| described(HttpErrorKind::Request, &*error))?;
         Ok(String::from_utf8_lossy(&all.to_bytes()).into_owned())
     })
 }
@@ -146,7 +151,8 @@ pub fn error_code(body: &str) -> &str {
 pub fn word_in<'a>(body: &'a str, element: &str) -> Option<&'a str> {
     let (_, rest) = body.split_once(&format!("<{element}>"))?;
     let (text, _) = rest.split_once('<')?;
-    let is_word = |c: char| c.is_ascii_alphanumeric() || c == '-';
+    let text = text.trim();
+    let is_word = |c: char| c.is_ascii_alphanumeric() || "-._:".contains(c);
     (text.len() < 64 && text.chars().all(is_word)).then_some(text)
 }
 
@@ -214,14 +220,13 @@ impl Body for TimedBody {
         let timeout = self.timeout;
         let deadline = (self.deadline).get_or_insert_with(|| Box::pin(tokio::time::sleep(timeout)));
         ready!(deadline.as_mut().poll(context));
-        Poll::Ready(Some(Err(timed_out())))
+        Poll::Ready(Some(Err(timed_out(HttpErrorKind::Timeout))))
     }
 }
 
-/// The library does not repeat a request after an error of this kind, so a silent store costs the timeout only once.
-fn timed_out() -> HttpError {
+fn timed_out(kind: HttpErrorKind) -> HttpError {
     let error = io::Error::new(io::ErrorKind::TimedOut, "the store does not answer");
-    HttpError::new(HttpErrorKind::Unknown, error)
+    HttpError::new(kind, error)
 }
 
 /// The error with its innermost cause, which says most.

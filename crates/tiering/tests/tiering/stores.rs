@@ -277,6 +277,82 @@ fn a_command_outlasts_more_refusals_than_a_broker_but_asks_once_for_what_is_not_
     assert!(put(&*store, "k", b"x").is_err());
 }
 
+#[test]
+fn a_command_repeats_a_stalled_request_three_times() {
+    let fake = FakeS3::start();
+    let plugin = [
+        ("storage.s3.endpoint.url", &*fake.endpoint),
+        ("storage.s3.api.call.attempt.timeout", "1000"),
+    ];
+    let location = storage("s3://b", &plugin, ENVIRONMENT).unwrap().location;
+    let store = store::open_with(&location, &S3Options::default().for_command(), || {});
+    fake.state().faults = [[Fault::Hang, Fault::None]; 4].concat().into();
+    put(&*store, "k", b"x").unwrap();
+    assert_eq!(get(&*store, "k", 0..1).unwrap(), b"x");
+    assert_eq!(keys(&*store, ""), ["k"]);
+    store.delete(&["k".into()]).unwrap();
+    fake.state().faults = [Fault::Hang; 4].into();
+    let error = get(&*store, "k", 0..1).unwrap_err().to_string();
+    assert!(error.contains("does not answer"), "{error}");
+    assert!(fake.state().faults.is_empty());
+}
+
+#[test]
+fn transient_codes_are_retried_under_any_status_and_every_error_has_its_code() {
+    let fake = FakeS3::start();
+    let store = open(&fake, &[], &[]);
+    for fault in [
+        Fault::Status(400, "ThrottlingException"),
+        Fault::Status(409, "OperationAborted"),
+        Fault::Status(400, "KMS.ThrottlingException"),
+    ] {
+        fake.state().faults = [fault].into();
+        put(&*store, "k", b"x").unwrap();
+    }
+    for fault in [Fault::Cut, Fault::Status(200, "Throttling")] {
+        put(&*store, "k", b"x").unwrap();
+        fake.state().faults = [fault, Fault::None, fault].into();
+        assert_eq!(keys(&*store, ""), ["k"]);
+        store.delete(&["k".into()]).unwrap();
+    }
+    for (status, code, attempts) in [
+        (400, "ThrottlingException", 5),
+        (400, "KMS.DisabledException", 1),
+        (200, "AccessDenied", 1),
+        (501, "NotImplemented", 1),
+    ] {
+        fake.state().faults = vec![Fault::Status(status, code); attempts].into();
+        let error = store.list("", &mut |_, _| {}).unwrap_err().to_string();
+        assert!(
+            error.contains(code) && error.contains(&format!("status {status}")),
+            "{error}"
+        );
+        assert!(
+            fake.state().faults.is_empty() && !error.contains("Credential"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn foreign_keys_are_left_out_of_a_listing() {
+    let fake = FakeS3::start();
+    let store = open(&fake, &[], &[]);
+    // The fake store escapes nothing. Every second key is a continuation token, so those need no escaping.
+    for key in [
+        "/a",
+        "b",
+        "other/",
+        "other/../a",
+        "other/a&#9;",
+        "other/a//b",
+        "p&amp;q",
+    ] {
+        fake.state().objects.insert(key.to_owned(), vec![0]);
+    }
+    assert_eq!(keys(&*store, ""), ["b", "p&q"]);
+}
+
 /// The requests for one read, if the fake store is also the source of the keys.
 fn requests_for_keys(
     fake: &FakeS3,

@@ -5,6 +5,7 @@
 use std::sync::{Arc, OnceLock, Weak};
 
 use hyper::header::{AUTHORIZATION, CONTENT_RANGE, LOCATION, RANGE};
+use hyper::http::response::Parts;
 use hyper::{HeaderMap, Method, StatusCode, Uri};
 use object_store::aws::{AwsAuthorizer, AwsCredential, AwsCredentialProvider};
 use object_store::client::{
@@ -13,10 +14,13 @@ use object_store::client::{
 };
 use object_store::{ClientOptions, CredentialProvider};
 use ottla_http::aws::endpoints::{is_http_url, is_of_amazon};
+use ottla_http::aws::retries::{is_transient, retried};
 use ottla_http::aws::transport::{Transport, collect, error_code, word_in};
+use quick_xml::escape::unescape;
 
 use super::options::S3Options;
 use super::refusal::Refusal;
+use crate::object_key::is_plain;
 use crate::settings::S3Settings;
 use crate::store::StoreError;
 
@@ -90,8 +94,15 @@ impl HttpConnector for Http {
 #[async_trait::async_trait]
 impl HttpService for Http {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let is_of_upload = request.method() == Method::POST
-            && (request.uri().query()).is_some_and(|query| query.contains("upload"));
+        let is_post = request.method() == Method::POST;
+        let has_parameter = |name: &str| {
+            let query = request.uri().query().unwrap_or_default();
+            query
+                .split('&')
+                .any(|pair| pair.split('=').next() == Some(name))
+        };
+        let is_listing = has_parameter("list-type");
+        let has_prefix = has_parameter("prefix");
         let has_range = request.headers().contains_key(RANGE);
         let mut answer = self.transport.send(request.clone()).await?;
         if answer.status() == StatusCode::TEMPORARY_REDIRECT
@@ -100,62 +111,80 @@ impl HttpService for Http {
             answer = self.transport.send(again).await?;
         }
         let (mut head, body) = answer.into_parts();
-        if head.status.is_success() && is_of_upload {
-            let text = without_false_errors(collect(body).await?);
-            return Ok(HttpResponse::from_parts(head, text.into()));
-        }
         // rclone answers a range with 200. The library takes only 206, and then checks the range that is named.
         if head.status == StatusCode::OK && has_range && head.headers.contains_key(CONTENT_RANGE) {
             head.status = StatusCode::PARTIAL_CONTENT;
         }
-        if head.status.is_success() {
+        if !head.status.is_success() {
+            return Err(failure(&head, &collect(body).await.unwrap_or_default()));
+        }
+        if !is_post && !is_listing {
             return Ok(HttpResponse::from_parts(head, HttpResponseBody::new(body)));
         }
-        let body = collect(body).await.unwrap_or_default();
-        let code = error_code(&body);
-        let region = head.headers.get("x-amz-bucket-region");
-        let mut text = reason(&body, region.and_then(|region| region.to_str().ok()));
-        if head.status.is_redirection() {
-            if let Some(target) = head
-                .headers
-                .get(LOCATION)
-                .and_then(|it| it.to_str().ok()?.split('?').next())
-            {
-                text += &format!(
-                    " (status {} to {target}, which is not followed)",
-                    head.status.as_u16()
-                );
-            }
-            // The library would drop the reason.
-            head.status = StatusCode::MISDIRECTED_REQUEST;
-        } else if head.status == StatusCode::BAD_REQUEST && code == "RequestTimeout" {
-            // S3 has waited too long for the body. The library repeats a request only after the usual status for that.
-            head.status = StatusCode::REQUEST_TIMEOUT;
-        } else if head.status == StatusCode::NOT_IMPLEMENTED {
-            // This does not pass, but the library repeats a request after every status from 500 on.
-            head.status = StatusCode::METHOD_NOT_ALLOWED;
+        // The library would not repeat a request whose document breaks off, so that is read here.
+        let mut document = collect(body).await?;
+        if has_failed(&document) {
+            return Err(failure(&head, &document));
         }
-        if Refusal::is_final(head.status) {
-            // The library would keep the status and the code only in a private type.
-            let refusal = Refusal {
-                status: head.status,
-                code: code.to_owned(),
-                text,
-            };
-            return Err(HttpError::new(HttpErrorKind::Unknown, refusal));
+        if is_listing {
+            document = without_foreign_keys(&document, has_prefix);
         }
-        Ok(HttpResponse::from_parts(head, text.into()))
+        Ok(HttpResponse::from_parts(head, document.into()))
     }
 }
 
-/// S3 can report an error in an answer with the status 200. The library looks for two words in the whole answer, which
-/// also has the key of the object. So in an answer that is no error, a letter of each word becomes a reference of XML.
-fn without_false_errors(answer: String) -> String {
-    match answer.contains("<Error>") || answer.contains("<Error ") {
-        true => answer,
-        false => (answer.replace("InternalError", "Internal&#69;rror"))
-            .replace("SlowDown", "Slow&#68;own"),
+/// The error for an answer with this head and body. The library would keep the status and the code only in a private type.
+fn failure(head: &Parts, body: &str) -> HttpError {
+    let header = |name: &str| head.headers.get(name)?.to_str().ok();
+    let code = error_code(body);
+    let mut text = reason(body, header("x-amz-bucket-region"));
+    if is_transient(head.status, code) {
+        return retried(head.status, &text);
     }
+    if head.status.is_redirection()
+        && let Some(target) = header(LOCATION.as_str()).and_then(|url| url.split('?').next())
+    {
+        text += &format!(" (the redirect to {target} is not followed)");
+    }
+    let refusal = Refusal {
+        status: head.status,
+        code: code.to_owned(),
+        text,
+    };
+    HttpError::new(HttpErrorKind::Unknown, refusal)
+}
+
+/// S3 can report an error with the status 200. DeleteObjects does so for each key, and the library reads those errors,
+/// but does not retry them.
+fn has_failed(document: &str) -> bool {
+    let has_error = document.contains("<Error>") || document.contains("<Error ");
+    has_error
+        && (!document.contains("<DeleteResult")
+            || is_transient(StatusCode::OK, error_code(document)))
+}
+
+/// A page of a listing without the keys that Ottla cannot have written. The library would reject the whole page for a key
+/// such as `a//b`, and would report `a/` and `/a` as `a`. A leading slash is only ours if the prefix has asked for it.
+fn without_foreign_keys(page: &str, has_prefix: bool) -> String {
+    let is_ours = |entry: &str| {
+        let key = entry
+            .split_once("<Key>")
+            .and_then(|(_, rest)| rest.split_once("</Key>"));
+        key.is_none_or(|(key, _)| {
+            unescape(key).is_ok_and(|key| {
+                is_plain(key.strip_prefix('/').filter(|_| has_prefix).unwrap_or(&key))
+            })
+        })
+    };
+    let mut parts = page.split("<Contents>");
+    let mut kept = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match part.split_once("</Contents>") {
+            Some((entry, rest)) if !is_ours(entry) => kept.push_str(rest),
+            _ => kept.extend(["<Contents>", part]),
+        }
+    }
+    kept
 }
 
 /// The code in the XML of an error, and what to do about it.

@@ -19,12 +19,6 @@ pub(super) struct Refusal {
 }
 
 impl Refusal {
-    /// Whether an answer with this status is a refusal. After the others, the library tries again.
-    pub(super) fn is_final(status: StatusCode) -> bool {
-        let may_pass = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
-        status.is_client_error() && !may_pass.contains(&status)
-    }
-
     /// The refusal that has caused an error of the library.
     pub(super) fn of(error: &object_store::Error) -> Option<&Self> {
         let first: &(dyn Error + 'static) = error;
@@ -42,6 +36,6 @@ impl Refusal {
 
     /// Whether the store may just not take this kind of request.
     pub(super) fn may_be_unsupported(&self) -> bool {
-        (400..410).contains(&self.status.as_u16())
+        (400..410).contains(&self.status.as_u16()) || self.status == StatusCode::NOT_IMPLEMENTED
     }
 }
