@@ -371,13 +371,16 @@ impl BrokerConfig {
                     sasl_listeners.insert(listener.name.clone(), Arc::new(sasl));
                     external_logins.insert(listener.name.clone(), external);
                 }
+                Err(_) if config.supplements.skips_logins => {}
                 Err(error) => errors.push(error),
             }
         }
         config.sasl_listeners = sasl_listeners;
         config.external_logins = external_logins;
-        errors.extend(config.groups_claim_fault());
-        errors.extend(config.oauth_faults());
+        if !config.supplements.skips_logins {
+            errors.extend(config.groups_claim_fault());
+            errors.extend(config.oauth_faults());
+        }
         if errors.is_empty() {
             Ok(config)
         } else {

@@ -1,6 +1,7 @@
-//! `ottla format`: formats new data directories like `kafka-storage format --standalone`. `serve` formats new ones
-//! itself; this command is for choosing the cluster id or its release, or for seeing errors before the broker starts.
+//! `ottla format`: formats new data directories like `kafka-storage format`. `serve` formats new ones itself; this
+//! command is for choosing the cluster id, the feature levels or the first users.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_cli::cli::exit::{Exit, fail};
@@ -13,7 +14,8 @@ use ottla_storage::meta_properties;
 use super::serve;
 use crate::clock::{Clock, SystemClock};
 use crate::config::BrokerConfig;
-use crate::metadata::record::MetadataVersion;
+use crate::metadata::format::check_feature;
+use crate::metadata::record::{METADATA_VERSION_FEATURE, MetadataVersion};
 use crate::security::sasl::scram::credential;
 use crate::server::{NewCluster, format_data_dirs};
 
@@ -27,42 +29,90 @@ fn other_founder(config: &BrokerConfig) -> Option<BrokerId> {
     (has_no_id && lowest != config.node_id()).then_some(lowest)
 }
 
-pub(super) fn run(format: FormatArgs) -> Exit {
-    let FormatArgs {
-        config: args,
-        cluster_id,
-        ignore_formatted,
-        add_scram,
-        release_version,
-        standalone: _,
-    } = format;
-    let credentials = add_scram.iter().map(|text| credential::parse(text));
-    let credentials = match credentials.collect::<Result<Vec<_>, _>>() {
-        Ok(credentials) => credentials,
-        Err(error) => return fail(Exit::Config, &format!("--add-scram: {error}")),
-    };
-    let mut new_cluster = NewCluster {
-        credentials,
+/// The release, the feature levels and the users that the options ask for.
+fn new_cluster(format: &FormatArgs) -> Result<NewCluster, String> {
+    let credentials = format.add_scram.iter().map(|text| credential::parse(text));
+    let mut cluster = NewCluster {
+        features: format.feature.iter().cloned().collect(),
+        credentials: credentials
+            .collect::<Result<_, _>>()
+            .map_err(|error| format!("--add-scram: {error}"))?,
         ..NewCluster::default()
     };
-    if let Some(level) = release_version {
-        new_cluster.level = level;
+    let as_feature = cluster.features.get(METADATA_VERSION_FEATURE);
+    cluster.level = match (format.release_version, as_feature) {
+        (Some(_), Some(_)) => {
+            return Err(format!(
+                "--release-version and --feature both set {METADATA_VERSION_FEATURE}"
+            ));
+        }
+        (Some(level), None) => level,
+        (None, Some(level)) => MetadataVersion(*level),
+        (None, None) => cluster.level,
+    };
+    for (name, level) in &cluster.features {
+        check_feature(name, *level, cluster.level)
+            .map_err(|error| format!("--feature {name}={level}: {error}"))?;
     }
-    if new_cluster.level < MetadataVersion::IBP_3_5_IV2 && !new_cluster.credentials.is_empty() {
-        return fail(
-            Exit::Config,
-            "--add-scram needs --release-version 3.5 or later",
+    if cluster.level < MetadataVersion::IBP_3_5_IV2 && !cluster.credentials.is_empty() {
+        return Err("--add-scram needs --release-version 3.5 or later".to_owned());
+    }
+    Ok(cluster)
+}
+
+/// Refuses Kafka's options for a dynamic quorum (KIP-853) where the node would start a cluster of its own instead.
+fn check_quorum(format: &FormatArgs, config: &BrokerConfig) -> Result<(), String> {
+    if config.joins_cluster() {
+        return Ok(());
+    }
+    let mut voters: BTreeSet<_> = config.static_voters().iter().map(|(id, _)| id.0).collect();
+    if format.no_initial_controllers && voters.is_empty() {
+        return Err(
+            "--no-initial-controllers: Ottla's controllers find each other only by controller.quorum.voters. List the \
+             current voters and this node there, start it, and run `ottla quorum add`"
+                .to_owned(),
         );
     }
-    let mut args = args.clone();
+    voters.insert(config.node_id().0);
+    let initial = &format.initial_controllers;
+    if initial.is_empty() || voters == initial.iter().map(|(id, _)| *id).collect::<BTreeSet<_>>() {
+        return Ok(());
+    }
+    let entries: Vec<_> = initial
+        .iter()
+        .map(|(id, address)| format!("{id}@{address}"))
+        .collect();
+    Err(format!(
+        "--initial-controllers: Ottla's controllers find each other only by controller.quorum.voters. Set \
+         controller.quorum.voters={} on all of them",
+        entries.join(",")
+    ))
+}
+
+fn configuration(format: &FormatArgs) -> Result<BrokerConfig, String> {
+    let mut args = format.config.clone();
+    args.config = args.config.or_else(|| format.config_file.clone());
+    let cluster_id = format.cluster_id.iter();
     args.overrides
         .extend(cluster_id.map(|id| format!("ottla.cluster.id={id}")));
-    let config = match load::from_args(&args)
-        .and_then(|loaded| loaded.config.map_err(|error| error.to_string()))
-    {
-        Ok(config) => config,
+    let config = load::for_format(&args)?
+        .config
+        .map_err(|error| error.to_string())?;
+    check_quorum(format, &config)?;
+    Ok(config)
+}
+
+pub(super) fn run(format: FormatArgs) -> Exit {
+    let checked = new_cluster(&format).and_then(|cluster| Ok((cluster, configuration(&format)?)));
+    let (new_cluster, config) = match checked {
+        Ok(checked) => checked,
         Err(error) => return fail(Exit::Config, &error),
     };
+    let FormatArgs {
+        ignore_formatted,
+        add_scram,
+        ..
+    } = format;
     let mut dirs = config.log_dirs();
     if !dirs.contains(&config.metadata_log_dir()) {
         dirs.push(config.metadata_log_dir());

@@ -1,6 +1,7 @@
 //! Opens the data directories at startup: locks them, checks that they match each other and the configuration, and
 //! formats new ones.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,6 +30,8 @@ use crate::security::sasl::scram::credential;
 pub struct NewCluster {
     /// Its `metadata.version`, on which the levels of the other features depend.
     pub level: MetadataVersion,
+    /// The levels of features that differ from the defaults for `level`.
+    pub features: BTreeMap<String, i16>,
     /// Its users.
     pub credentials: Vec<UserScramCredentialRecord>,
 }
@@ -38,6 +41,7 @@ impl Default for NewCluster {
     fn default() -> Self {
         Self {
             level: MetadataVersion::IBP_4_4_IV2,
+            features: BTreeMap::new(),
             credentials: Vec::new(),
         }
     }
@@ -46,7 +50,7 @@ impl Default for NewCluster {
 impl NewCluster {
     /// The first records of its metadata log.
     pub(super) fn records(&self) -> Vec<MetadataRecord> {
-        let mut records = format::feature_records(self.level);
+        let mut records = format::feature_records_with(self.level, &self.features);
         records.extend(self.credentials.iter().cloned().map(MetadataRecord::from));
         records
     }

@@ -43,7 +43,8 @@ impl Opening<'_> {
         let dir = self.config.metadata_log_dir().join(METADATA_DIR);
         if matches!(VoterState::read(&**self.fs, &dir), Ok(Some(_))) {
             return Err(StartError::Cluster(JoinError::Config(format!(
-                "{} belongs to a voter of a quorum: set process.roles and controller.quorum.voters as they were, or see \
+                "{} belongs to a voter of a quorum: set process.roles and controller.quorum.voters as they were (the only \
+                 voter also needs ottla.controller.listener.enable=true), or see \
                  `ottla quorum leave --help` for a broker and `ottla metadata standalone --help` for a single node",
                 dir.display()
             ))));

@@ -6,6 +6,7 @@ mod command_line;
 mod config_schema;
 mod ephemeral;
 mod first_user;
+mod format_options;
 mod image;
 mod kafka_metadata_log;
 mod layers;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::{ConfigArgs, container};
 pub(super) use crate::config::input::read_file as read;
-use crate::config::load::{Input, load};
+use crate::config::load::{Input, load, load_without_logins};
 use crate::config::report::Report;
 use crate::config::{BrokerConfig, ConfigError, mounts};
 
@@ -25,6 +25,25 @@ pub fn from_args(args: &ConfigArgs) -> Result<LoadedConfig, String> {
     let variables = environment();
     let file = (args.config.clone()).or_else(|| default_file(Path::new(""), &variables));
     from_file(file, variables, args.overrides.clone(), args.strict)
+}
+
+/// As [`from_args`], but without the SASL logins, whose JAAS file is often given only when the node starts.
+pub fn for_format(args: &ConfigArgs) -> Result<LoadedConfig, String> {
+    let variables = environment();
+    let file = (args.config.clone()).or_else(|| default_file(Path::new(""), &variables));
+    let input = input(
+        file.as_deref(),
+        variables,
+        args.overrides.clone(),
+        args.strict,
+        &read,
+    )?;
+    let (report, config) = load_without_logins(&input);
+    Ok(LoadedConfig {
+        file,
+        report,
+        config,
+    })
 }
 
 /// As [`from_args`], for a command that looks at a running node. In a container and without arguments, these are the file,
@@ -128,24 +147,37 @@ fn from_sources(
     strict: bool,
     read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
 ) -> Result<LoadedConfig, String> {
-    let contents = match &file {
-        None => None,
-        Some(path) => match read(path) {
-            Ok(bytes) => Some((path.clone(), bytes)),
-            Err(error) => return Err(format!("cannot read {}: {error}", path.display())),
-        },
-    };
-    let (report, config) = load(&Input {
-        file: contents,
+    let (report, config) = load(&input(
+        file.as_deref(),
         environment,
         overrides,
         strict,
         read,
-    });
+    )?);
     Ok(LoadedConfig {
         file,
         report,
         config,
+    })
+}
+
+fn input<'a>(
+    file: Option<&Path>,
+    environment: Vec<(String, String)>,
+    overrides: Vec<String>,
+    strict: bool,
+    read: &'a dyn Fn(&Path) -> io::Result<Vec<u8>>,
+) -> Result<Input<'a>, String> {
+    let contents = file.map(|path| match read(path) {
+        Ok(bytes) => Ok((path.to_owned(), bytes)),
+        Err(error) => Err(format!("cannot read {}: {error}", path.display())),
+    });
+    Ok(Input {
+        file: contents.transpose()?,
+        environment,
+        overrides,
+        strict,
+        read,
     })
 }
 

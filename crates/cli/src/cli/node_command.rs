@@ -112,6 +112,7 @@ pub struct ConfigArgs {
 
 /// Arguments of `ottla format`.
 #[derive(Args, Debug)]
+#[command(infer_long_args = true)]
 pub struct FormatArgs {
     #[command(flatten)]
     pub config: ConfigArgs,
@@ -128,9 +129,21 @@ pub struct FormatArgs {
     /// [default: 4.4]
     #[arg(short = 'r', long, value_name = "RELEASE", value_parser = release)]
     pub release_version: Option<MetadataVersion>,
-    /// Accepted for compatibility with kafka-storage; a node always starts as the only controller
-    #[arg(short = 's', long, hide = true)]
+    /// Start with this level of a feature instead of the release's default, such as transaction.version=1; repeatable
+    #[arg(short = 'f', long, value_name = "NAME=LEVEL", value_parser = feature)]
+    pub feature: Vec<(String, i16)>,
+    /// As in kafka-storage. It has no effect: without other nodes in controller.quorum.voters, a node is the only controller
+    #[arg(short = 's', long, group = "quorum")]
     pub standalone: bool,
+    /// As in kafka-storage. It has no effect, and a controller needs controller.quorum.voters with it
+    #[arg(short = 'N', long, group = "quorum")]
+    pub no_initial_controllers: bool,
+    /// As in kafka-storage, but other nodes must also be in controller.quorum.voters. Directory IDs are ignored
+    #[arg(short = 'I', long, value_name = "ID@HOST:PORT:DIRECTORY,...", group = "quorum", value_delimiter = ',', value_parser = initial_controller)]
+    pub initial_controllers: Vec<(i32, String)>,
+    /// Same as --config
+    #[arg(short = 'c', value_name = "FILE", conflicts_with = "config")]
+    pub config_file: Option<PathBuf>,
 }
 
 /// Arguments of `ottla metadata export`.
@@ -173,6 +186,24 @@ pub struct ImportArgs {
     pub dirs: Vec<PathBuf>,
     #[command(flatten)]
     pub config: ConfigArgs,
+}
+
+fn feature(text: &str) -> Result<(String, i16), &'static str> {
+    let parsed = text
+        .split_once('=')
+        .and_then(|(name, level)| Some((name.trim().to_owned(), level.trim().parse().ok()?)));
+    parsed.ok_or("expected a feature and its level, such as transaction.version=1")
+}
+
+/// The id and the address in `id@host:port:directory`.
+fn initial_controller(text: &str) -> Result<(i32, String), &'static str> {
+    let parsed = text.trim().split_once('@').and_then(|(id, rest)| {
+        let (address, _directory) = rest.rsplit_once(':')?;
+        address
+            .contains(':')
+            .then_some((id.parse().ok()?, address.to_owned()))
+    });
+    parsed.ok_or("expected id@host:port:directory")
 }
 
 /// The `metadata.version` for a release such as `4.1`, or for the name of a level such as `4.1-IV0`.

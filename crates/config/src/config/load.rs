@@ -20,7 +20,7 @@ use super::removed::removed;
 use super::report::{Finding, Report, Verdict};
 use super::sasl::strimzi;
 use super::security::AUTHORIZERS_OF_ZOOKEEPER;
-use super::siblings::SiblingSigns;
+use super::siblings::{CONTROLLER_LISTENER, SiblingSigns};
 use super::supplements::Supplements;
 use super::value::Value;
 use super::{
@@ -48,6 +48,56 @@ impl Entry {
 
 /// Loads the configuration. The report is complete even if the configuration is invalid.
 pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
+    load_node(input, false)
+}
+
+/// As [`load`], but a SASL listener whose logins are incomplete is no error. For a command that opens no listener.
+pub fn load_without_logins(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
+    load_node(input, true)
+}
+
+/// A node that expects other brokers becomes a quorum of one, if its settings are valid for a voter.
+fn load_node(input: &Input<'_>, skips_logins: bool) -> (Report, Result<BrokerConfig, ConfigError>) {
+    let (mut report, config) = load_with(input, None, skips_logins);
+    let Some(reason) = config
+        .as_ref()
+        .ok()
+        .and_then(|it| it.expects_brokers(input))
+    else {
+        return (report, config);
+    };
+    let enabled = Setting {
+        value: Value::Boolean(true),
+        origin: Origin::Derived(reason),
+    };
+    match load_with(input, Some(enabled), skips_logins) {
+        (mut report, Ok(voter)) => {
+            let text = format!(
+                "{reason} asks for several brokers, so this node opens its controller listener for them; \
+                 {CONTROLLER_LISTENER}=false makes a new node run alone"
+            );
+            report.findings.push(Finding::of_whole(Verdict::Note, text));
+            (report, Ok(voter))
+        }
+        (_, Err(ConfigError(faults))) => {
+            let text = format!(
+                "no other broker can join this node, because it cannot open its controller listener: {}",
+                faults.join("; ")
+            );
+            report
+                .findings
+                .push(Finding::of_whole(Verdict::Warning, text));
+            (report, config)
+        }
+    }
+}
+
+/// `controller_listener` is a derived value for [`CONTROLLER_LISTENER`].
+fn load_with(
+    input: &Input<'_>,
+    controller_listener: Option<Setting>,
+    skips_logins: bool,
+) -> (Report, Result<BrokerConfig, ConfigError>) {
     let mut report = Report::default();
     let input = &Input {
         environment: bitnami::environment(input, &mut report.findings),
@@ -68,6 +118,7 @@ pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
         input,
     };
     let mut settings = evaluate_all(&entries, &texts, &provider_faults, &mut report);
+    settings.extend(controller_listener.map(|setting| (CONTROLLER_LISTENER.to_owned(), setting)));
     let has_file = entries
         .iter()
         .any(|entry| matches!(entry.origin, Origin::File { .. }));
@@ -109,6 +160,7 @@ pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
     supplements.remote_storage = RemoteStorage::find(&texts, &mut settings, &mut report.findings);
     supplements.mirror_sources = super::mirror_source::find(&texts, &mut report.findings);
     supplements.sibling_signs = SiblingSigns::find(input, texts.texts, &report);
+    supplements.skips_logins = skips_logins;
     supplements.state_dir = super::state_dir::of_user(input);
     let config = BrokerConfig::from_settings(settings, supplements);
     review(&config, listeners.as_ref(), texts.texts, &mut report);

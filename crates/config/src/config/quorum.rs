@@ -66,7 +66,8 @@ config_keys! {
         Int "metadata.max.idle.interval.ms" = 500, ReadOnly, AtLeast(0), Applied;
         /// Whether a node with both roles runs as a quorum of one voter when controller.quorum.voters lists no other
         /// node. The node then opens its controller listeners, so that other brokers can join. Otherwise it runs as a
-        /// single node.
+        /// single node. If the key is not set, a new node enables it when it has a controller listener and its settings
+        /// ask for more than one replica.
         Boolean "ottla.controller.listener.enable" = false, ReadOnly, Any, Applied;
         /// Whether voters started on the directories of Apache Kafka's controllers take over that cluster, in a
         /// migration. They do so only once all of those controllers have been replaced. Afterwards the key has no

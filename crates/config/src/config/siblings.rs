@@ -5,6 +5,7 @@
 //! further pods from the template of a single node as soon as somebody scales its StatefulSet.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::net::IpAddr;
 
 use super::input::Input;
@@ -15,6 +16,7 @@ use crate::key_name;
 
 const ZOOKEEPER: &str = "zookeeper.connect";
 const VOTERS: &str = "controller.quorum.voters";
+pub(super) const CONTROLLER_LISTENER: &str = key_name!("ottla.controller.listener.enable");
 const OFFSETS_REPLICAS: &str = "offsets.topic.replication.factor";
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 /// The ordinal of the pod in its StatefulSet.
@@ -168,6 +170,24 @@ impl BrokerConfig {
                  clusters unless all have {VOTERS}"
             )
         })
+    }
+
+    /// The key that asks for several brokers, if this node is their only controller and names a listener for them.
+    ///
+    /// A node that has run alone stays a single node, because only `ottla metadata standalone` would undo the change.
+    pub(super) fn expects_brokers(&self, input: &Input<'_>) -> Option<&'static str> {
+        let (key, _) = self.need_of_keys()?;
+        let is_sole_controller = self.is_single_node()
+            && self.setting(CONTROLLER_LISTENER).is_none()
+            && self.controllers().is_ok_and(|all| !all.is_empty())
+            && self.listeners.all.iter().any(|it| it.is_controller);
+        let dir = self.metadata_log_dir().join("__cluster_metadata-0");
+        let is_new = || {
+            (input.read)(&dir.join("quorum-state"))
+                .is_err_and(|error| error.kind() == ErrorKind::NotFound)
+        };
+        let is_voter = || (input.read)(&dir.join(ottla_quorum::DIR_NAME).join("identity")).is_ok();
+        (is_sole_controller && (is_new() || is_voter())).then_some(key)
     }
 
     /// The lines for the log of a node that may be meant to have siblings.
@@ -480,6 +500,49 @@ mod tests {
                 let refusal = config.refusal_to_begin_alone(&found).unwrap();
                 assert!(refusal.ends_with(&expected), "seed {seed}: {refusal}");
             }
+        }
+    }
+
+    #[test]
+    fn a_new_sole_controller_with_several_replicas_lets_brokers_join() {
+        const NODE: &str = "log.dirs=/data
+            listeners=PLAINTEXT://a:9092,CONTROLLER://a:9093
+            controller.listener.names=CONTROLLER
+            controller.quorum.voters=1@a:9093
+            offsets.topic.replication.factor=3";
+        const HAS_RUN: (&str, &str) = ("/data/__cluster_metadata-0/quorum-state", "");
+        const IS_VOTER: (&str, &str) = ("/data/__cluster_metadata-0/raft/identity", "");
+        for (more, files, is_open, words) in [
+            ("", &[][..], true, "opens its controller listener"),
+            (
+                "",
+                &[HAS_RUN, IS_VOTER],
+                true,
+                "opens its controller listener",
+            ),
+            (
+                "",
+                &[HAS_RUN],
+                false,
+                "set ottla.controller.listener.enable=true",
+            ),
+            (
+                "ottla.controller.listener.enable=false",
+                &[],
+                false,
+                "runs alone",
+            ),
+            ("KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1", &[], false, ""),
+            (
+                "socket.request.max.bytes=1000000",
+                &[],
+                false,
+                "no other broker can join",
+            ),
+        ] {
+            let node = loaded(&format!("{NODE}\n{more}"), files).unwrap();
+            assert_eq!(node.config.controls_cluster(), is_open, "{more} {files:?}");
+            assert!(node.notable.contains(words), "{more}: {}", node.notable);
         }
     }
 

@@ -28,6 +28,8 @@ pub(super) struct Supplements {
     pub(super) sibling_signs: SiblingSigns,
     pub(super) state_dir: Option<PathBuf>,
     pub(super) doubtful_keys: Vec<Finding>,
+    /// No listener will be opened, so the logins of SASL listeners may be incomplete.
+    pub(super) skips_logins: bool,
 }
 
 impl Supplements {

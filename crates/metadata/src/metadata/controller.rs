@@ -77,6 +77,7 @@ pub use registration::{SHARE_VERSION, STREAMS_VERSION, supported_features};
 #[doc(hidden)]
 pub use schema_validation::SCHEMAS_FEATURE;
 pub use undelete_topic::Undeleted;
+pub(crate) use update_features::ELR_MIN_METADATA_VERSION;
 pub use update_features::KRAFT_VERSION_FEATURE;
 
 /// Maximum number of records per request (`QuorumController.MAX_RECORDS_PER_USER_OP`).

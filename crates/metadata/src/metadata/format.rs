@@ -6,6 +6,7 @@
 //!
 //! `meta.properties` marks the directory as formatted, so the storage crate writes it last.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::Timestamp;
 use ottla_storage::fs::Fs;
 
-use super::controller::supported_features;
+use super::controller::{ELR_MIN_METADATA_VERSION, KRAFT_VERSION_FEATURE, supported_features};
 use super::quorum::Identity;
 use super::raft_batch::Content;
 use super::record::control::ControlRecord;
@@ -67,6 +68,14 @@ pub enum FormatError {
 /// The feature levels of a new cluster with `metadata.version` `level`, in Kafka's order. Levels that this broker does not
 /// support are left out.
 pub fn feature_records(level: MetadataVersion) -> Vec<MetadataRecord> {
+    feature_records_with(level, &BTreeMap::new())
+}
+
+/// As [`feature_records`], with the levels in `requested` instead of the defaults. See [`check_feature`].
+pub fn feature_records_with(
+    level: MetadataVersion,
+    requested: &BTreeMap<String, i16>,
+) -> Vec<MetadataRecord> {
     let feature = |name: &str, feature_level| {
         FeatureLevelRecord {
             name: name.to_owned(),
@@ -76,13 +85,59 @@ pub fn feature_records(level: MetadataVersion) -> Vec<MetadataRecord> {
     };
     let mut records = vec![feature(METADATA_VERSION_FEATURE, level.0)];
     for (name, _, max) in supported_features() {
+        // The first is written above, and the second is a control record.
+        if [METADATA_VERSION_FEATURE, KRAFT_VERSION_FEATURE].contains(&name) {
+            continue;
+        }
         let levels = FEATURES.iter().filter(|(feature, _)| *feature == name);
         let mut levels = levels.flat_map(|(_, levels)| *levels);
-        let chosen =
+        let default =
             levels.rfind(|(feature_level, since)| level >= *since && *feature_level <= max);
-        records.extend(chosen.map(|(feature_level, _)| feature(name, *feature_level)));
+        let chosen = requested
+            .get(name)
+            .or(default.map(|(feature_level, _)| feature_level));
+        records.extend(
+            chosen
+                .filter(|level| **level > 0)
+                .map(|level| feature(name, *level)),
+        );
     }
     records
+}
+
+/// Why a new cluster cannot start with a feature level.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FeatureError {
+    /// No feature has this name.
+    #[error("unknown feature; the features are {}", supported_features().map(|(name, ..)| name).collect::<Vec<_>>().join(", "))]
+    Unknown,
+    /// The feature has only the levels in this range.
+    #[error("the supported levels are {0} to {1}")]
+    Unsupported(i16, i16),
+    /// The level needs at least this `metadata.version`.
+    #[error("this level needs --release-version {0} or later")]
+    NeedsRelease(MetadataVersion),
+    /// `kraft.version=0`.
+    #[error(
+        "Ottla records the voters in the metadata log, which is kraft.version=1, even with controller.quorum.voters"
+    )]
+    StaticQuorum,
+}
+
+/// Checks that a new cluster with the `metadata.version` `release` can start with `level` of the feature `name`.
+pub fn check_feature(name: &str, level: i16, release: MetadataVersion) -> Result<(), FeatureError> {
+    let supported = supported_features().find(|(feature, ..)| *feature == name);
+    let (_, min, max) = supported.ok_or(FeatureError::Unknown)?;
+    if !(min..=max).contains(&level) {
+        return Err(FeatureError::Unsupported(min, max));
+    }
+    match name {
+        KRAFT_VERSION_FEATURE if level == 0 => Err(FeatureError::StaticQuorum),
+        ELR_FEATURE if level > 0 && release < ELR_MIN_METADATA_VERSION => {
+            Err(FeatureError::NeedsRelease(ELR_MIN_METADATA_VERSION))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Write the initial metadata of a new single-node cluster to the existing directory `log_dir`. `bootstrap` holds the

@@ -23,7 +23,7 @@ use crate::metadata::record::{
 pub const KRAFT_VERSION_FEATURE: &str = "kraft.version";
 
 /// The minimum `metadata.version` for eligible leader replicas (`EligibleLeaderReplicasVersion.ELRV_1.dependencies`).
-const ELR_MIN_METADATA_VERSION: MetadataVersion = MetadataVersion::IBP_4_0_IV1;
+pub(crate) const ELR_MIN_METADATA_VERSION: MetadataVersion = MetadataVersion::IBP_4_0_IV1;
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
