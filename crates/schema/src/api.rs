@@ -36,7 +36,8 @@ pub struct Request {
 }
 
 impl Request {
-    /// Whether it asks for the stored text of a schema by its id or guid. That is quick, and the answer never changes.
+    /// Whether it asks for the stored text of a schema by its id or guid. That is quick, and the answer never changes
+    /// unless it [is provisional](Answer::is_provisional).
     pub fn is_plain_lookup(&self) -> bool {
         let parts: Vec<_> = self.path.split('/').collect();
         let is_plain =
@@ -76,6 +77,7 @@ pub fn handle(state: &State, request: &Request, host: &Host<'_>) -> Result<Answe
         body: &request.body,
     };
     match (request.method.as_str(), path) {
+        ("GET", ["schemas", "ids", id]) => call.schema_by_id(queries::id(id)?),
         ("GET", ["schemas", "ids", id, "schema"]) => call
             .text_of(call.holder(queries::id(id)?)?)
             .map(Answer::text),
@@ -134,7 +136,6 @@ fn get(call: &Call<'_>, path: &[&str]) -> Result<Json, Error> {
         ["schemas"] => call.schemas(),
         ["schemas", "deleted-ids"] => call.deleted_ids(),
         ["schemas", "types"] => Ok(Format::ALL.map(Format::name).into_iter().collect()),
-        ["schemas", "ids", id] => call.schema(queries::id(id)?),
         ["schemas", "ids", id, "subjects"] => call.subjects_of(queries::id(id)?),
         ["schemas", "ids", id, "versions"] => call.versions_of(queries::id(id)?),
         ["schemas", "guids", guid] => call.schema(queries::guid(guid)?),
@@ -146,7 +147,7 @@ fn get(call: &Call<'_>, path: &[&str]) -> Result<Json, Error> {
             call.describe(call.readable(subject, version)?)
         }
         ["subjects", subject, "versions", version, "referencedby"] => {
-            call.referrers(call.readable(subject, version)?)
+            call.referrers(call.readable_in(&call.subject(subject), version)?)
         }
         _ => Err(Code::NoRoute.because("This registry has no such path")),
     }

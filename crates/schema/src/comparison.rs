@@ -75,6 +75,10 @@ pub(crate) struct Work {
     steps: usize,
     depth: usize,
     verdicts: HashMap<(usize, usize), Verdict>,
+    /// The pairs that are being compared, and whether each has been assumed to be compatible meanwhile.
+    open: HashMap<(usize, usize), bool>,
+    /// The pairs that were found compatible, in that order.
+    accepted: Vec<(usize, usize)>,
 }
 
 impl Work {
@@ -116,8 +120,22 @@ impl Work {
         if let Some(verdict) = self.verdicts.get(&pair) {
             return verdict.clone();
         }
-        self.verdicts.insert(pair, Ok(()));
+        if let Some(is_assumed) = self.open.get_mut(&pair) {
+            *is_assumed = true;
+            return Ok(());
+        }
+        self.open.insert(pair, false);
+        let before = self.accepted.len();
         let verdict = self.deeper(STEPS_TO_REMEMBER, compare);
+        let was_assumed = self.open.remove(&pair) == Some(true);
+        if verdict.is_ok() {
+            self.accepted.push(pair);
+        } else if was_assumed {
+            // These verdicts may rest on the wrong assumption.
+            for pair in self.accepted.drain(before..) {
+                self.verdicts.remove(&pair);
+            }
+        }
         self.verdicts.insert(pair, verdict.clone());
         verdict
     }

@@ -12,8 +12,8 @@ use crate::limits::{MAX_DEPTH, MAX_REFERENCED_BYTES, MAX_REFERENCES};
 use crate::schema::{Format, Schema};
 use crate::subject::Subject;
 
-/// The text of a schema with its references, metadata and rules.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The text of a schema with its references, metadata and rules. `equality.rs` decides when two are equal.
+#[derive(Clone, Debug)]
 pub struct Definition {
     /// Another registry may have stored a format that this one does not have.
     pub(crate) format: String,

@@ -2,8 +2,11 @@
 
 mod compatibility;
 mod constraints;
+mod drafts;
 mod example;
 mod links;
+mod one_of;
+mod opaque;
 mod payload;
 mod properties;
 mod validator;

@@ -20,6 +20,7 @@ pub mod api;
 mod avro;
 mod comparison;
 mod definition;
+mod equality;
 mod error;
 mod example;
 mod json;

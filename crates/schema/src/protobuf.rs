@@ -10,6 +10,8 @@ mod decode;
 mod encode;
 mod example;
 mod fields;
+mod imports;
+mod lenient;
 mod names;
 mod options;
 mod print;
@@ -42,12 +44,9 @@ pub(crate) struct Protobuf {
 
 impl Protobuf {
     pub(crate) fn parse(text: &str, imports: &[(&str, &str)]) -> Result<Self, Fault> {
-        let mut files = HashMap::new();
-        for (name, text) in imports {
-            files.insert((*name).to_owned(), read(name, text)?);
-        }
         let mut own = read(OWN_NAME, text)?;
-        if own.source().is_none() {
+        let files = imports::by_path(&own, imports)?;
+        if descriptor_bytes(text).is_some() {
             let written = options::as_written(&link(&own, &files)?.0)?;
             own = read(OWN_NAME, &print::file(&written, None))?;
         }
@@ -66,11 +65,24 @@ impl Protobuf {
         }
     }
 
-    /// The normalized text with all map fields before the nested messages, which is where other registries put them.
+    /// The normalized text with all map fields before the nested messages, which is where other registries put them,
+    /// and with `optional` fields in place of their synthetic oneofs.
     pub(crate) fn comparable(&self) -> String {
         let mut file = self.uniform();
+        let is_proto3 = file.syntax() == "proto3";
         let mut messages = Vec::from_iter(&mut file.message_type);
         while let Some(message) = messages.pop() {
+            for index in (0..message.oneof_decl.len()).filter(|_| is_proto3) {
+                let mut members = message
+                    .field
+                    .iter_mut()
+                    .filter(|it| it.oneof_index == i32::try_from(index).ok());
+                if let (Some(field), None) = (members.next(), members.next())
+                    && names::is_synthetic(message.oneof_decl[index].name(), field.name())
+                {
+                    field.proto3_optional = Some(true);
+                }
+            }
             message
                 .nested_type
                 .sort_by_key(|it| !it.options.as_ref().is_some_and(|it| it.map_entry()));
@@ -100,10 +112,17 @@ impl Protobuf {
     }
 }
 
+fn descriptor_bytes(text: &str) -> Option<Vec<u8>> {
+    STANDARD
+        .decode(text.trim())
+        .ok()
+        .filter(|it| !it.is_empty())
+}
+
 /// Parse a file in either form.
 fn read(name: &str, text: &str) -> Result<File, Fault> {
-    let file = match STANDARD.decode(text.trim()) {
-        Ok(bytes) if !bytes.is_empty() => {
+    let file = match descriptor_bytes(text) {
+        Some(bytes) => {
             let file = reflect(&Default::default(), &bytes);
             let mut file = file.map_err(
                 |_| "it is neither the text of a .proto file nor a descriptor in base64",
@@ -114,11 +133,12 @@ fn read(name: &str, text: &str) -> Result<File, Fault> {
             File::decode_file_descriptor_proto(&*file.encode_to_vec())
                 .map_err(|error| error.to_string())?
         }
-        _ => {
+        None => {
             // For the parser, only a line feed ends a comment.
             let text = text.replace("\r\n", "\n").replace('\r', "\n");
             require!(!has_edition(&text), "{NO_EDITIONS}");
-            File::from_source(name, &text).map_err(explain)?
+            File::from_source(name, &text)
+                .or_else(|error| lenient::read(name, &text).ok_or_else(|| explain(error)))?
         }
     };
     let syntax = file.file_descriptor_proto().syntax();

@@ -99,11 +99,19 @@ impl Schema {
         }
     }
 
+    /// As [`Self::comparable`], for a client that sends no references: with all Avro types written out.
+    pub(crate) fn inlined(&self) -> Option<String> {
+        match &self.parsed {
+            Parsed::Avro(schema) => schema.resolved(true).ok(),
+            _ => self.comparable().ok(),
+        }
+    }
+
     /// The text for the parameter `format` of the API, if the schema has such a form.
     pub(crate) fn formatted(&self, form: &str) -> Option<String> {
         match (&self.parsed, form) {
             (Parsed::Protobuf(schema), "serialized") => Some(schema.serialized()),
-            (Parsed::Avro(schema), "resolved") => schema.resolved().ok(),
+            (Parsed::Avro(schema), "resolved") => schema.resolved(false).ok(),
             _ => None,
         }
     }

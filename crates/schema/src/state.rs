@@ -8,6 +8,7 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use uuid::Uuid;
 
 use crate::definition::{self, Definition};
+use crate::equality::NormalForm;
 use crate::error::{Code, Error};
 use crate::json::{Json, object};
 use crate::record::{HIGHEST_IDS, Key, Record, Setting, stated_guid};
@@ -56,9 +57,10 @@ pub(crate) struct Version {
     pub(crate) definition: Arc<Definition>,
     /// The other members of its record, which are kept when that is written again.
     pub(crate) others: Json,
+    /// Equal definitions have the same one.
     hash: Uuid,
-    /// Once it has been parsed: the hash of its normalized form, and whether its text is printed as ours would be.
-    pub(crate) normal_form: OnceLock<Option<(Uuid, bool)>>,
+    /// Once it has been parsed.
+    pub(crate) normal_form: OnceLock<Option<NormalForm>>,
     /// Once a topic has asked for them.
     pub(crate) record_names: OnceLock<Vec<RecordName>>,
 }
@@ -164,18 +166,17 @@ impl State {
         let id = value["id"].number().ok_or("it has no id")?;
         self.reserve(subject.context(), id);
         let definition = Definition::from_json(value).map_err(|error| error.message)?;
-        let hash = definition.hash();
         self.insert(Version {
             subject,
             number,
             id,
-            guid: stated_guid(value).unwrap_or(hash),
+            guid: stated_guid(value).unwrap_or_else(|| definition.hash()),
+            hash: definition.fingerprint(),
             is_deleted: value["deleted"].is_true(),
             definition: Arc::new(definition),
             others: value
                 .without(&definition::MEMBERS)
                 .without(&["subject", "version", "id", "deleted"]),
-            hash,
             normal_form: OnceLock::new(),
             record_names: OnceLock::new(),
         });
@@ -374,24 +375,34 @@ impl State {
             .unwrap_or(named)
     }
 
-    /// The versions that an id means. Consumers often name a subject without its context, so a subject that does not exist
-    /// in the default context is also looked for in the others.
+    /// `subject`, and then the subjects of its name that a lookup falls back to, in the order of their contexts.
+    pub(crate) fn namesakes<'a>(&'a self, subject: &'a Subject) -> impl Iterator<Item = Subject> {
+        let contexts = self
+            .highest_ids
+            .keys()
+            .take_while(|_| subject.may_be_elsewhere());
+        let others = contexts
+            .filter(|it| *it != DEFAULT_CONTEXT)
+            .map(|it| Subject::in_context(it, subject.name()));
+        std::iter::once(subject.clone()).chain(others)
+    }
+
+    /// The versions that an id means. Consumers name a subject without its context, so the context is that of the first
+    /// namesake with this id, and only otherwise that of `subject`. A guid means the same in all contexts.
     pub(crate) fn holders<'a>(
         &'a self,
         id: SchemaId,
         subject: &Subject,
     ) -> impl Iterator<Item = &'a Version> + use<'a> {
-        let may_be_elsewhere = subject.context() == DEFAULT_CONTEXT
-            && !subject.name().is_empty()
-            && self.versions(subject).next().is_none();
-        let namesake = may_be_elsewhere.then(|| {
+        let namesake = self.namesakes(subject).find(|it| self.has_id_in(id, it));
+        let subject = namesake.unwrap_or_else(|| subject.clone());
+        let in_context = move |wanted: bool| {
+            let subject = subject.clone();
             self.with(IndexKey::Named(id))
-                .find(|it| it.subject.name() == subject.name())
-        });
-        let subject = namesake.flatten().map_or(subject, |it| &it.subject).clone();
-        self.with(IndexKey::Named(id)).filter(move |it| {
-            matches!(id, SchemaId::Guid(_)) || it.subject.context() == subject.context()
-        })
+                .filter(move |it| (it.subject.context() == subject.context()) == wanted)
+        };
+        let others = matches!(id, SchemaId::Guid(_)).then(|| in_context(false));
+        in_context(true).chain(others.into_iter().flatten())
     }
 
     /// The config or mode that `scope` has of its own.

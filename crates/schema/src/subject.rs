@@ -9,6 +9,9 @@ use crate::limits::MAX_SUBJECT_BYTES;
 /// The context of subjects that name none.
 pub(crate) const DEFAULT_CONTEXT: &str = ".";
 
+/// The context whose config and mode all others inherit. It has no subjects.
+const GLOBAL_CONTEXT: &str = ".__GLOBAL";
+
 /// A subject. One without a name stands for its context, and the default one for the whole registry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Subject(Arc<str>);
@@ -55,13 +58,24 @@ impl Subject {
             .unwrap_or(name)
     }
 
-    /// Whose config and mode apply to it, the most specific first.
-    pub(crate) fn scopes(&self) -> [Self; 3] {
-        [
-            self.clone(),
-            Self::in_context(self.context(), ""),
-            Self::default(),
-        ]
+    pub(crate) fn is_global(&self) -> bool {
+        self.context() == GLOBAL_CONTEXT && self.name().is_empty()
+    }
+
+    /// Whether a lookup that finds nothing here goes on to the subjects of this name in other contexts.
+    pub(crate) fn may_be_elsewhere(&self) -> bool {
+        self.context() == DEFAULT_CONTEXT && !self.name().is_empty()
+    }
+
+    /// Whose config and mode apply to it, the most specific first. Unlike in Confluent's registry, other contexts inherit
+    /// from the default context what the global one does not set.
+    pub(crate) fn scopes(&self) -> Vec<Self> {
+        let mut scopes = vec![self.clone()];
+        scopes.extend([self.context(), GLOBAL_CONTEXT].map(|it| Self::in_context(it, "")));
+        if ![DEFAULT_CONTEXT, GLOBAL_CONTEXT].contains(&self.context()) {
+            scopes.push(Self::default());
+        }
+        scopes
     }
 
     /// Refuse a name that nothing new may be stored under.
@@ -72,7 +86,7 @@ impl Subject {
             "has a control character"
         } else if matches!(self.name(), "__GLOBAL" | "__EMPTY" | "*")
             || self.0.starts_with(":*:")
-            || self.context() == ".__GLOBAL"
+            || self.context() == GLOBAL_CONTEXT && !self.is_global()
         {
             "is reserved"
         } else {

@@ -3,10 +3,14 @@
 mod admission;
 mod api;
 mod avro;
+mod contexts;
+mod equality;
+mod json_evolution;
 mod json_schema;
 mod mutations;
 mod protobuf;
 mod records;
+mod references;
 mod values;
 
 use ottla_protocol::testing::add_to_corpus;

@@ -124,6 +124,7 @@ impl Service {
         };
         if call.request.is_plain_lookup()
             && let Ok(answer) = call.decide(&self.log.known().state)
+            && !answer.is_provisional
         {
             return Ok(answer.body);
         }

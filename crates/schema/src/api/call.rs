@@ -46,6 +46,8 @@ pub struct Answer {
     pub records: Vec<Record>,
     /// The id that these records give out.
     pub new_id: Option<i32>,
+    /// The id of a lookup is not in the subject that it names, so a later state may answer with another schema.
+    pub is_provisional: bool,
 }
 
 impl Answer {
@@ -54,6 +56,7 @@ impl Answer {
             body,
             records: Vec::new(),
             new_id: None,
+            is_provisional: false,
         }
     }
 
@@ -194,9 +197,35 @@ impl<'a> Call<'a> {
             .ok_or_else(|| subject_not_found(subject))
     }
 
+    /// What `find` finds in the subject of this name, or else in the first other context. Fails as the subject itself does.
+    pub(super) fn in_any_context(
+        &self,
+        name: &str,
+        find: &dyn Fn(&Subject) -> Result<&'a Version, Error>,
+    ) -> Result<&'a Version, Error> {
+        let subject = self.subject(name);
+        find(&subject).or_else(|error| {
+            for namesake in self.state.namesakes(&subject).skip(1) {
+                self.check_time()?;
+                if let Ok(found) = find(&namesake) {
+                    return Ok(found);
+                }
+            }
+            Err(error)
+        })
+    }
+
     pub(super) fn readable(&self, subject: &str, version: &str) -> Result<&'a Version, Error> {
+        self.in_any_context(subject, &|subject| self.readable_in(subject, version))
+    }
+
+    pub(super) fn readable_in(
+        &self,
+        subject: &Subject,
+        version: &str,
+    ) -> Result<&'a Version, Error> {
         let number = version_number(version)?;
-        let mut versions = self.shown(&self.subject(subject))?.into_iter();
+        let mut versions = self.shown(subject)?.into_iter();
         versions
             .rfind(|it| number.is_none_or(|number| it.number == number))
             .ok_or_else(|| version_not_found(version))

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::call::{Action, Call};
+use super::call::{Action, Answer, Call};
 use crate::error::{Code, Error};
 use crate::json::{Json, object};
 use crate::limits::MAX_LIST_BYTES;
@@ -103,6 +103,14 @@ impl<'a> Call<'a> {
         Ok(self
             .content(version)?
             .and(object([("maxId", highest.into())])))
+    }
+
+    pub(super) fn schema_by_id(&self, id: SchemaId) -> Result<Answer, Error> {
+        let subject = self.subject(self.parameter("subject").unwrap_or_default());
+        Ok(Answer {
+            is_provisional: subject.may_be_elsewhere() && !self.state.has_id_in(id, &subject),
+            ..self.schema(id)?.into()
+        })
     }
 
     pub(super) fn subjects_of(&self, id: SchemaId) -> Result<Json, Error> {

@@ -3,7 +3,9 @@
 use uuid::Uuid;
 
 use super::call::{Action, Answer, Call};
+use super::contract::record_number;
 use crate::definition::Definition;
+use crate::equality::{Contract, NormalForm};
 use crate::error::{Code, Error};
 use crate::json::{Json, object};
 use crate::limits::{MAX_CONTEXTS, MAX_SCHEMA_BYTES};
@@ -17,7 +19,7 @@ pub(super) struct Candidate {
     /// With the text that would be stored.
     pub(super) definition: Definition,
     pub(super) schema: Schema,
-    normal_form: Uuid,
+    normal_form: NormalForm,
     is_normalized: bool,
 }
 
@@ -31,18 +33,6 @@ fn check_size(text: &str) -> Result<(), Error> {
     (text.len() <= MAX_SCHEMA_BYTES)
         .then_some(())
         .ok_or_else(|| Code::TooLarge.because(too_large()))
-}
-
-/// The hash of the comparable text and the sorted references, without metadata and rules.
-fn normal_form(definition: &Definition, schema: &Schema) -> Result<Uuid, Error> {
-    let mut normal = Definition {
-        text: schema.comparable()?,
-        metadata: Json::Null,
-        rule_set: Json::Null,
-        ..definition.clone()
-    };
-    sort_references(&mut normal);
-    Ok(normal.hash())
 }
 
 fn sort_references(definition: &mut Definition) {
@@ -84,7 +74,7 @@ impl<'a> Call<'a> {
             }
         }
         let schema = self.state.parse_in(subject.context(), &definition)?;
-        let normal_form = normal_form(&definition, &schema)?;
+        let normal_form = NormalForm::new(&definition, subject.context(), &schema)?;
         let is_normalized = self.flag("normalize")
             || self
                 .state
@@ -106,25 +96,29 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// The first of `versions` that has this schema. Normalized forms are compared if `is_loose`, and for texts that another
-    /// registry has printed. A request without metadata or rules fits a version with any.
+    /// The first of `versions` that has this schema and its contract. Normalized forms are compared if `is_loose`.
     fn find(
+        &self,
+        candidate: &Candidate,
+        versions: &[&'a Version],
+        is_loose: bool,
+    ) -> Result<Option<&'a Version>, Error> {
+        let contract = Contract::new(&candidate.definition);
+        let versions = versions.iter().copied();
+        let fitting =
+            versions.filter(|it| contract.means(&Contract::new(&it.definition), it.number));
+        self.find_text(candidate, fitting.collect(), is_loose)
+    }
+
+    /// As [`Self::find`], whatever the contract is.
+    fn find_text(
         &self,
         candidate: &Candidate,
         mut versions: Vec<&'a Version>,
         is_loose: bool,
     ) -> Result<Option<&'a Version>, Error> {
         let wanted = &candidate.definition;
-        versions.retain(|it| {
-            let parts = [
-                (&wanted.metadata, &it.definition.metadata),
-                (&wanted.rule_set, &it.definition.rule_set),
-            ];
-            it.definition.format == wanted.format
-                && parts
-                    .iter()
-                    .all(|(own, other)| own.is_null() || own == other)
-        });
+        versions.retain(|it| it.definition.format == wanted.format);
         let is_equal = |it: &&&Version| {
             it.definition.text == wanted.text && it.definition.references == wanted.references
         };
@@ -135,14 +129,9 @@ impl<'a> Call<'a> {
             self.check_time()?;
             let known = version.normal_form.get_or_init(|| {
                 let schema = self.state.parse(version).ok()?;
-                Some((
-                    normal_form(&version.definition, &schema).ok()?,
-                    schema.text() == version.definition.text,
-                ))
+                NormalForm::new(&version.definition, version.subject.context(), &schema).ok()
             });
-            if known.is_some_and(|(form, is_our_print)| {
-                form == candidate.normal_form && (is_loose || !is_our_print)
-            }) {
+            if known.is_some_and(|it| candidate.normal_form.means(&it, is_loose)) {
                 return Ok(Some(version));
             }
         }
@@ -150,14 +139,40 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn look_up(&self, subject: &str) -> Result<Json, Error> {
-        let (subject, body) = (self.subject(subject), self.json()?);
-        let mut versions = self.shown(&subject)?;
+        let body = self.json()?;
+        let found = self.in_any_context(subject, &|subject| self.look_up_in(subject, &body))?;
+        self.describe(found)
+    }
+
+    /// Tries the contract as it is given, then as a registration would complete it, and then only the parts that are given.
+    fn look_up_in(&self, subject: &Subject, body: &Json) -> Result<&'a Version, Error> {
+        let mut versions = self.shown(subject)?;
         versions.reverse();
-        let found = match self.candidate(&subject, &body) {
-            Ok(candidate) => self.find(&candidate, versions, true)?,
-            Err(error) => Some(verbatim(&body, versions).ok_or(error)?),
+        let mut candidate = match self.candidate(subject, body) {
+            Ok(candidate) => candidate,
+            Err(error) => return verbatim(body, versions).ok_or(error),
         };
-        self.describe(found.ok_or_else(|| Code::SchemaNotFound.because("Schema not found"))?)
+        if let Some(found) = self.find(&candidate, &versions, true)? {
+            return Ok(found);
+        }
+        let given = candidate.definition.clone();
+        self.complete_contract(subject, &mut candidate.definition);
+        if let Some(found) = self.find(&candidate, &versions, true)? {
+            return Ok(found);
+        }
+        versions.retain(|it| {
+            let mut contract = Contract::new(&given);
+            let stored = Contract::new(&it.definition);
+            if given.metadata.is_null() {
+                contract.metadata = stored.metadata.clone();
+            }
+            if given.rule_set.is_null() {
+                contract.rule_set = stored.rule_set.clone();
+            }
+            contract.means(&stored, it.number)
+        });
+        let found = self.find_text(&candidate, versions, true)?;
+        found.ok_or_else(|| Code::SchemaNotFound.because("Schema not found"))
     }
 
     pub(super) fn register(&self, subject: &str) -> Result<Answer, Error> {
@@ -169,26 +184,30 @@ impl<'a> Call<'a> {
         if let Some(id) = id.filter(|_| is_importing) {
             return self.import(&subject, id, number, &body);
         }
-        let live = || {
-            self.state
-                .live(&subject)
-                .filter(|it| {
-                    id.unwrap_or(it.id) == it.id && number.unwrap_or(it.number) == it.number
-                })
-                .collect()
-        };
+        // The version -1 asks for this schema to be the latest, even if an earlier version has it.
+        let is_latest = body["version"].number() == Some(-1);
+        let live: Vec<_> = self
+            .state
+            .live(&subject)
+            .take(if is_latest { 1 } else { usize::MAX })
+            .filter(|it| id.unwrap_or(it.id) == it.id && number.unwrap_or(it.number) == it.number)
+            .collect();
         let mut candidate = match self.candidate(&subject, &body) {
             Ok(candidate) => candidate,
             Err(error) => {
                 return self
-                    .describe(verbatim(&body, live()).ok_or(error)?)
+                    .describe(verbatim(&body, live).ok_or(error)?)
                     .map(Answer::from);
             }
         };
-        let mut known = self.find(&candidate, live(), candidate.is_normalized)?;
+        let mut known = None;
+        // A version from before the config must not take the place of one with the config's rules.
+        if !self.has_contract_config(&subject) {
+            known = self.find(&candidate, &live, candidate.is_normalized)?;
+        }
+        let is_numbered = self.complete_contract(&subject, &mut candidate.definition);
         if known.is_none() {
-            self.complete_contract(&subject, &mut candidate.definition);
-            known = self.find(&candidate, live(), candidate.is_normalized)?;
+            known = self.find(&candidate, &live, candidate.is_normalized)?;
         }
         if let Some(known) = known {
             return self.describe(known).map(Answer::from);
@@ -203,6 +222,9 @@ impl<'a> Call<'a> {
         if id.is_some() || number.is_some_and(|it| it != next) {
             return Err(Code::NotPermitted
                 .because("A client can choose an id or a version only in the mode IMPORT"));
+        }
+        if is_numbered || is_latest || number.is_some() {
+            record_number(&mut candidate.definition, next);
         }
         self.add(&subject, next, &candidate)
     }
@@ -240,8 +262,7 @@ impl<'a> Call<'a> {
                 "Schema being registered is incompatible with an earlier schema of the subject '{subject}'. {reason}"
             )));
         }
-        let hash = definition.hash();
-        let mut equal = self.state.with(IndexKey::Hash(hash));
+        let mut equal = self.state.with(IndexKey::Hash(definition.fingerprint()));
         if let Some(equal) =
             equal.find(|it| it.subject.context() == context && *it.definition == *definition)
         {
@@ -253,7 +274,7 @@ impl<'a> Call<'a> {
             .max(self.host.first_id);
         Ok(Answer {
             new_id: Some(id),
-            ..self.store(subject, number, id, hash, definition)?
+            ..self.store(subject, number, id, definition.hash(), definition)?
         })
     }
 

@@ -1,4 +1,4 @@
-//! Configs and modes. A subject inherits them from its context, and that from the registry.
+//! Configs and modes. A subject inherits them from its context, and that from the global context.
 
 use super::call::{Action, Answer, Call};
 use crate::error::{Code, Error};
@@ -33,10 +33,9 @@ impl Call<'_> {
     pub(super) fn mode(&self, subject: &Subject) -> &str {
         let modes = subject
             .scopes()
-            .map(|it| self.state.setting(Setting::Mode, &it)?[MODE].text());
-        modes
             .into_iter()
-            .flatten()
+            .filter_map(|it| self.state.setting(Setting::Mode, &it)?[MODE].text());
+        modes
             .min_by_key(|it| *it != "READONLY_OVERRIDE")
             .unwrap_or("READWRITE")
     }
@@ -79,10 +78,10 @@ impl Call<'_> {
         config
     }
 
-    /// Only the whole registry has a setting that nobody has set.
+    /// Only the default and the global context have a setting that nobody has set.
     fn own(&self, kind: Setting, scope: &Subject) -> Result<Json, Error> {
         match (self.state.setting(kind, scope), kind) {
-            _ if scope.as_str().is_empty() => Ok(self.effective(kind, scope)),
+            _ if scope.as_str().is_empty() || scope.is_global() => Ok(self.effective(kind, scope)),
             (Some(own), _) => Ok(own.without(&["subject"])),
             (None, Setting::Config) => {
                 Err(Code::NoConfig
@@ -186,10 +185,15 @@ impl Call<'_> {
         let invalid =
             || Code::InvalidMode.because(format!("Invalid mode. Use one of {}", MODES.join(", ")));
         let mode = one_of(&MODES, &self.json()?[MODE]).ok_or_else(invalid)?;
+        let affected = if scope.is_global() {
+            &Subject::default()
+        } else {
+            scope
+        };
         if mode == "IMPORT"
             && self.mode(scope) != mode
             && !self.flag("force")
-            && self.state.within(scope).any(|it| !it.is_deleted)
+            && self.state.within(affected).any(|it| !it.is_deleted)
         {
             return Err(Code::NotPermitted
                 .because("There are schemas already. To import all the same, add force=true"));

@@ -22,8 +22,8 @@ impl Avro {
     }
 
     /// The text with the definitions of the imported types in it.
-    pub(crate) fn resolved(&self) -> Result<String, Fault> {
-        self.print_with(vec![false; self.types.len()], false)
+    pub(crate) fn resolved(&self, is_normalized: bool) -> Result<String, Fault> {
+        self.print_with(vec![false; self.types.len()], is_normalized)
     }
 
     fn print_with(&self, is_known: Vec<bool>, is_normalized: bool) -> Result<String, Fault> {

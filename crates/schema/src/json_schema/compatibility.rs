@@ -1,17 +1,24 @@
 //! Whether a reader's JSON Schema accepts all documents that a writer's accepts.
 //!
 //! A schema is taken apart into [`Shape`]s, all of which a document must have. `constraints.rs` compares two schemas of
-//! one type, and `values.rs` tries the values of an enum. The check is cautious: it refuses some changes that are harmless, such as another spelling of a pattern.
+//! one type, `values.rs` tries the values of an enum, `one_of.rs` keeps the branches of `oneOf` apart, and `opaque.rs` has
+//! the keywords that must not change.
+//!
+//! What cannot be shown to be compatible is not, so some harmless changes are refused, such as another spelling of a pattern.
 
+use std::cell::Cell;
 use std::mem::discriminant;
 
 use super::JsonSchema;
-use super::links::{Links, identity};
-use crate::comparison::{Verdict, Work};
+use super::drafts::effective;
+use super::links::{ANYTHING, Links, identity};
+use super::opaque::{self, Keyword};
+use super::values::Bound;
+use crate::comparison::{Fault, Verdict, Work};
 use crate::json::Json;
 use crate::number::Number;
 
-/// The keywords that imply a type in a schema without `type`.
+/// The keywords that constrain the values of each type.
 const IMPLIED: [(&str, &[&str]); 4] = [
     (
         "array",
@@ -22,6 +29,7 @@ const IMPLIED: [(&str, &[&str]); 4] = [
             "minItems",
             "maxItems",
             "uniqueItems",
+            "unevaluatedItems",
         ],
     ),
     (
@@ -42,6 +50,7 @@ const IMPLIED: [(&str, &[&str]); 4] = [
             "required",
             "additionalProperties",
             "patternProperties",
+            "unevaluatedProperties",
             "minProperties",
             "maxProperties",
             "dependencies",
@@ -59,20 +68,49 @@ pub(super) enum Shape<'a> {
     /// Another schema, which is taken apart when it is needed.
     Schema(&'a Json),
     All(Vec<Shape<'a>>),
-    /// At least one of them, or with the flag exactly one.
-    Any(Vec<Shape<'a>>, bool),
+    Any(Vec<Shape<'a>>),
+    /// What `oneOf` demands beyond `anyOf`.
+    AtMostOne(&'a [Json]),
     Not(&'a Json),
     Values(&'a [Json]),
     /// The type, and the schema with its constraints.
     Typed(&'a str, &'a Json),
+    /// The same without `type`, so that the values of all other types pass.
+    IfTyped(&'a str, &'a Json),
+    /// A keyword that is only compared for equality, and the schema that has it.
+    Opaque(&'static Keyword, &'a Json),
 }
 
-/// The links of both sides.
-pub(super) struct Comparison<'a>([Links<'a>; 2]);
+pub(super) struct Comparison<'a> {
+    /// Those of both sides.
+    pub(super) links: [Links<'a>; 2],
+    /// Whether both sides have the same documents.
+    pub(super) is_unchanged: bool,
+    /// The last keyword for which it was not known whether a value passes.
+    pub(super) doubt: Cell<&'static str>,
+}
 
 impl JsonSchema {
     pub(crate) fn reads(&self, writer: &Self, work: &mut Work) -> Verdict {
-        Comparison([self.links()?, writer.links()?]).accepts(&self.root, &writer.root, work)
+        let wanted = self.effective_documents()?;
+        let written = writer.effective_documents()?;
+        let comparison = Comparison {
+            links: [
+                Links::of(&wanted.0, &wanted.1)?,
+                Links::of(&written.0, &written.1)?,
+            ],
+            is_unchanged: wanted == written,
+            doubt: Cell::default(),
+        };
+        comparison.accepts(&wanted.0, &written.0, work)
+    }
+
+    /// The root and the imports without the keywords that their drafts ignore.
+    fn effective_documents(&self) -> Result<(Json, Vec<(String, Json)>), Fault> {
+        let links = self.links()?;
+        let imports = self.imports.iter();
+        let imports = imports.map(|(name, json)| (name.clone(), effective(json, &links)));
+        Ok((effective(&self.root, &links), imports.collect()))
     }
 }
 
@@ -84,16 +122,27 @@ impl<'a> Comparison<'a> {
         })
     }
 
+    pub(super) fn target(&self, schema: &Json) -> Option<&'a Json> {
+        self.links.iter().find_map(|it| it.target(schema))
+    }
+
+    /// The target of a `$ref` that makes the other keywords of the schema void, as it does up to draft 7.
+    pub(super) fn replacement(&self, schema: &Json) -> Option<&'a Json> {
+        let draft = self.links.iter().find_map(|it| it.draft(schema))?;
+        self.target(schema).filter(|_| draft <= 7)
+    }
+
     pub(super) fn shape(&self, schema: &'a Json) -> Shape<'a> {
         if *schema == Json::Bool(false) {
-            return Shape::Any(Vec::new(), false);
+            return Shape::Any(Vec::new());
         }
-        let mut parts = Vec::from_iter(
-            self.0
-                .iter()
-                .find_map(|it| it.target(schema))
-                .map(Shape::Schema),
-        );
+        if let Some(target) = self.replacement(schema) {
+            return Shape::Schema(target);
+        }
+        // These come first, so that a message names them and not one of their consequences.
+        let mut parts =
+            Vec::from_iter(opaque::keywords(schema).map(|it| Shape::Opaque(it, schema)));
+        parts.extend(self.target(schema).map(Shape::Schema));
         for (keyword, value) in schema.members() {
             let schemas = value.items().iter().map(Shape::Schema);
             match (keyword.as_str(), value) {
@@ -102,16 +151,17 @@ impl<'a> Comparison<'a> {
                     let types = value.items().iter().filter_map(Json::text);
                     parts.push(Shape::Any(
                         types.map(|it| Shape::Typed(it, schema)).collect(),
-                        false,
                     ));
                 }
                 ("enum", _) => parts.push(Shape::Values(value.items())),
                 ("const", _) => parts.push(Shape::Values(std::slice::from_ref(value))),
                 ("not", _) => parts.push(Shape::Not(value)),
                 ("allOf", _) => parts.extend(schemas),
-                ("anyOf" | "oneOf", _) => {
-                    parts.push(Shape::Any(schemas.collect(), keyword == "oneOf"))
-                }
+                ("anyOf", _) => parts.push(Shape::Any(schemas.collect())),
+                ("oneOf", _) => parts.extend([
+                    Shape::Any(schemas.collect()),
+                    Shape::AtMostOne(value.items()),
+                ]),
                 _ => {}
             }
         }
@@ -119,7 +169,7 @@ impl<'a> Comparison<'a> {
             let implied = IMPLIED
                 .iter()
                 .filter(|(_, keywords)| keywords.iter().any(|it| schema.get(it).is_some()));
-            parts.extend(implied.map(|(name, _)| Shape::Typed(name, schema)));
+            parts.extend(implied.map(|(name, _)| Shape::IfTyped(name, schema)));
         }
         if parts.len() == 1 {
             parts.remove(0)
@@ -128,22 +178,44 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    fn covers(&self, wanted: &Shape<'a>, written: &Shape<'a>, work: &mut Work) -> Verdict {
+    pub(super) fn covers(
+        &self,
+        wanted: &Shape<'a>,
+        written: &Shape<'a>,
+        work: &mut Work,
+    ) -> Verdict {
         work.spend(1)?;
-        if let Some(verdict) = self.covers_values(wanted, written, work) {
-            return verdict;
+        let Some(mut values) = written.listed() else {
+            return self.covers_by_shape(wanted, written, work);
+        };
+        values = self.rejected(wanted, values, Bound::Surely, work)?;
+        if values.is_empty() {
+            return Ok(());
         }
+        let doubt = self.doubt.get();
+        // The writer's other demands may exclude some of its values.
+        values = self.admitted(written, values, Bound::Possibly, work)?;
+        let Some(value) = values.first().copied() else {
+            return Ok(());
+        };
+        if let Some(value) = self
+            .rejected(wanted, values, Bound::Possibly, work)?
+            .first()
+        {
+            return Err(format!("the value {value} is not allowed").into());
+        }
+        self.covers_by_shape(wanted, written, work).map_err(|_| {
+            format!("it cannot be checked whether \"{doubt}\" allows the value {value}").into()
+        })
+    }
+
+    fn covers_by_shape(&self, wanted: &Shape<'a>, written: &Shape<'a>, work: &mut Work) -> Verdict {
         match (wanted, written) {
             (Shape::Schema(wanted), Shape::Schema(written)) => self.accepts(wanted, written, work),
             (Shape::All(parts), _) => parts
                 .iter()
                 .try_for_each(|it| self.covers(it, written, work)),
-            (Shape::Any(choices, true), Shape::Any(others, false))
-                if choices.len() > 1 && matches!(others[..], [Shape::Schema(_), _, ..]) =>
-            {
-                Err("oneOf refuses a value that fits several branches of anyOf".into())
-            }
-            (Shape::Any(choices, _), Shape::Any(others, _)) => {
+            (Shape::Any(choices), Shape::Any(others)) => {
                 others.iter().enumerate().try_for_each(|(index, other)| {
                     // Most branches keep their place.
                     let same = choices.get(index).map(|it| self.covers(it, other, work));
@@ -155,47 +227,14 @@ impl<'a> Comparison<'a> {
                     }
                 })
             }
-            (_, Shape::Any(others, _)) => others
+            (_, Shape::Any(others)) => others
                 .iter()
                 .try_for_each(|it| self.covers(wanted, it, work)),
+            (Shape::AtMostOne(branches), _) if !matches!(written, Shape::Schema(_)) => self
+                .keeps_apart(branches, written, work)
+                .or_else(|fault| self.covers_in_any_way(wanted, written, work).or(Err(fault))),
             _ => self.covers_in_any_way(wanted, written, work),
         }
-    }
-
-    /// `None` unless the writer lists its values.
-    fn covers_values(
-        &self,
-        wanted: &Shape<'a>,
-        written: &Shape<'a>,
-        work: &mut Work,
-    ) -> Option<Verdict> {
-        let listed = |shape: &Shape<'a>| match shape {
-            Shape::Values(values) => Some(*values),
-            Shape::Typed("null", _) => Some(&NULLS[..]),
-            Shape::Typed("boolean", _) => Some(&BOOLEANS[..]),
-            _ => None,
-        };
-        let values = match written {
-            Shape::All(parts) => parts.iter().find_map(listed),
-            _ => listed(written),
-        }?;
-        let mut compare = || {
-            let mut used = Vec::from_iter(values);
-            if self.admitted(wanted, used.clone(), work)?.len() == used.len() {
-                return Ok(());
-            }
-            // The writer's other demands may exclude some of its values.
-            used = self.admitted(written, used, work)?;
-            let mut admitted = self.admitted(wanted, used.clone(), work)?.into_iter();
-            match used
-                .iter()
-                .find(|it| admitted.next().is_none_or(|own| !std::ptr::eq(own, **it)))
-            {
-                Some(value) => Err(format!("the value {value} is not allowed").into()),
-                None => Ok(()),
-            }
-        };
-        Some(compare())
     }
 
     /// It is enough that one choice of the reader covers the writer, or that the reader covers one demand of the writer.
@@ -210,7 +249,7 @@ impl<'a> Comparison<'a> {
             ways.extend(parts.iter().map(|it| (wanted, it)));
             ways.sort_by_key(|(_, it)| discriminant(*it) != discriminant(wanted));
         }
-        if let Shape::Any(choices, _) = wanted {
+        if let Shape::Any(choices) = wanted {
             ways.extend(choices.iter().map(|it| (it, written)));
         }
         work.spend(ways.len())?;
@@ -226,6 +265,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn covers_directly(&self, wanted: &Shape<'a>, written: &Shape<'a>, work: &mut Work) -> Verdict {
+        use Shape::{IfTyped, Typed};
         match (wanted, written) {
             (_, Shape::Schema(inner)) => work.deeper(inner.members().len(), &mut |work| {
                 self.covers(wanted, &self.shape(inner), work)
@@ -233,21 +273,28 @@ impl<'a> Comparison<'a> {
             (Shape::Schema(inner), _) => work.deeper(inner.members().len(), &mut |work| {
                 self.covers(&self.shape(inner), written, work)
             }),
+            (Shape::Opaque(keyword, wanted), _) => self.keeps(keyword, wanted, written, work),
             (Shape::Not(own), Shape::Not(other)) => self
                 .accepts(other, own, work)
                 .map_err(|_| "\"not\" excludes more values".into()),
-            (Shape::Typed(own, wanted), Shape::Typed(other, written))
+            (Typed(own, wanted) | IfTyped(own, wanted), Typed(other, written))
                 if own == other
                     || (matches!(*own, "number" | "integer") && is_whole(other, written)) =>
             {
                 self.allows(other, wanted, written, work)
             }
-            // Without `type`, constraints concern only the values of their own type.
-            (Shape::Typed(_, wanted), Shape::Typed(_, written))
-                if wanted.get("type").is_none() && written.get("type").is_some() =>
-            {
-                Ok(())
+            (IfTyped(own, wanted), IfTyped(other, written)) if own == other => {
+                self.allows(other, wanted, written, work)
             }
+            (IfTyped(..), Typed(..)) => Ok(()),
+            // One part of the writer may have the type, and another one the constraints.
+            (Typed(name, schema), Shape::All(parts))
+                if !parts.is_empty() && !std::ptr::eq(*schema, &ANYTHING) =>
+            {
+                self.covers(&Typed(name, &ANYTHING), written, work)?;
+                self.covers(&IfTyped(kind_of(name), schema), written, work)
+            }
+            (IfTyped(name, schema), _) => self.allows(name, schema, &ANYTHING, work),
             _ => Err(format!(
                 "the data can have {}, but the schema takes {}",
                 written.description(),
@@ -258,16 +305,47 @@ impl<'a> Comparison<'a> {
     }
 }
 
-impl Shape<'_> {
+impl<'a> Shape<'a> {
+    /// The demands of which it consists.
+    pub(super) fn parts(&self) -> &[Self] {
+        match self {
+            Self::All(parts) => parts,
+            _ => std::slice::from_ref(self),
+        }
+    }
+
+    /// A list that has all its values, if there is one.
+    pub(super) fn listed(&self) -> Option<Vec<&'a Json>> {
+        let values = self.parts().iter().find_map(|part| match part {
+            Self::Values(values) => Some(*values),
+            Self::Typed("null", _) => Some(&NULLS[..]),
+            Self::Typed("boolean", _) => Some(&BOOLEANS[..]),
+            _ => None,
+        });
+        values.map(Vec::from_iter)
+    }
+
     fn description(&self) -> String {
         match self {
             Self::Typed(name, _) => format!("the type {name}"),
+            Self::IfTyped(..) | Self::Opaque(..) => "any type".to_owned(),
             Self::All(parts) if parts.is_empty() => "any value".to_owned(),
-            Self::Any(choices, _) if choices.is_empty() => "no value".to_owned(),
+            Self::Any(choices) if choices.is_empty() => "no value".to_owned(),
             Self::Values(_) => "the values of an enum".to_owned(),
             Self::Not(_) => "what \"not\" allows".to_owned(),
-            Self::Schema(_) | Self::All(_) | Self::Any(..) => "a combination of schemas".to_owned(),
+            Self::Schema(_) | Self::All(_) | Self::Any(_) | Self::AtMostOne(_) => {
+                "a combination of schemas".to_owned()
+            }
         }
+    }
+}
+
+/// The kind of JSON value that has this type.
+pub(super) fn kind_of(of_type: &str) -> &str {
+    if of_type == "integer" {
+        "number"
+    } else {
+        of_type
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use super::compatibility::{Comparison, is_whole};
 use super::links::ANYTHING;
+use super::opaque::plain_unevaluated;
 use crate::comparison::{Fault, Verdict, Work, require};
 use crate::json::Json;
 use crate::number::Number;
@@ -79,7 +80,9 @@ pub(super) fn item_schemas(schema: &Json) -> (&[Json], &Json) {
         Json::Array(first) => (&first[..], "additionalItems"),
         _ => (schema["prefixItems"].items(), "items"),
     };
-    let rest = schema.get(rest).or(schema.get("unevaluatedItems"));
+    let rest = schema
+        .get(rest)
+        .or(plain_unevaluated(schema, "unevaluatedItems"));
     (first, rest.unwrap_or(&ANYTHING))
 }
 

@@ -1,12 +1,13 @@
 //! Checks the keywords of a JSON Schema, and finds the target of each `$ref`. A target is in the schema itself or in one
 //! of its references, and is never fetched.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::rc::Rc;
 
 use percent_encoding::percent_decode_str;
 use url::Url;
 
+use super::drafts::{ANY_DRAFT, draft_of};
 use crate::comparison::{Fault, Verdict, require};
 use crate::json::Json;
 use crate::limits::MAX_DEPTH;
@@ -31,7 +32,12 @@ pub(super) struct Links<'a> {
     targets: HashMap<usize, &'a Json>,
     /// Schemas by their `$id` or anchor.
     named: HashMap<String, &'a Json>,
-    visited: HashSet<usize>,
+    /// The draft of each schema that has been visited.
+    drafts: HashMap<usize, u16>,
+    /// The draft around the schema that is being visited.
+    draft: Option<u16>,
+    /// The schemas with each anchor, in any resource.
+    anchors: HashMap<String, Vec<&'a Json>>,
     /// The outermost schema with each `$dynamicAnchor`. That of `$recursiveAnchor` has no name.
     dynamic: HashMap<&'a str, &'a Json>,
     /// The schemas whose `$ref` is not resolved yet, with their base addresses.
@@ -40,18 +46,37 @@ pub(super) struct Links<'a> {
     members: HashMap<usize, HashMap<&'a str, &'a Json>>,
 }
 
-/// The import that an address means: that with this `$id`, or whose name is the longest end of the address.
-fn imported<'a>(imports: &'a [(String, Json)], address: &str) -> Option<&'a Json> {
-    let address = percent_decode_str(address).decode_utf8_lossy();
-    let fitting = imports.iter().filter(|(name, json)| {
-        let before =
-            address.strip_suffix(name.trim_start_matches(['.', '/']).trim_end_matches('#'));
+fn without_fragment(address: &str) -> &str {
+    address.split('#').next().unwrap_or(address)
+}
+
+/// The import that `link` means, which leads to `address`: that with the link as its name, or else that with this `$id`, or
+/// whose name is the longest end of the address.
+fn imported<'a>(imports: &'a [(String, Json)], link: &str, address: &str) -> Option<&'a Json> {
+    let decoded = |text| percent_decode_str(without_fragment(text)).decode_utf8_lossy();
+    let address = decoded(address);
+    let is_end = |name| {
+        let name = decoded(name);
+        let name = name
+            .rsplit("./")
+            .next()
+            .unwrap_or_default()
+            .trim_start_matches('/');
+        let before = address.strip_suffix(name).filter(|_| !name.is_empty());
         before.is_some_and(|it| it.is_empty() || it.ends_with('/'))
-            || json["$id"].text() == Some(&address)
-    });
-    fitting
-        .max_by_key(|(name, _)| name.len())
-        .map(|(_, json)| json)
+    };
+    let has_id = |json: &'a Json| {
+        let id = json["$id"].text().or(json["id"].text());
+        id.is_some_and(|id| decoded(id) == address)
+    };
+    let named = imports
+        .iter()
+        .find(|(name, _)| without_fragment(name) == without_fragment(link));
+    let fitting = imports
+        .iter()
+        .filter(|(name, json)| is_end(name) || has_id(json));
+    let (_, json) = named.or_else(|| fitting.max_by_key(|(name, _)| name.len()))?;
+    Some(json)
 }
 
 impl<'a> Links<'a> {
@@ -65,6 +90,7 @@ impl<'a> Links<'a> {
         let mut resolved = Vec::new();
         while let Some((schema, base)) = links.open.pop() {
             let link = schema["$ref"].text().unwrap_or_default();
+            links.draft = links.draft(schema);
             let target = links
                 .resolve(link, &base, imports)
                 .map_err(|fault| format!("$ref {link}: {fault}"))?;
@@ -84,6 +110,19 @@ impl<'a> Links<'a> {
     /// What the `$ref` of a schema points to.
     pub(super) fn target(&self, schema: &Json) -> Option<&'a Json> {
         self.targets.get(&identity(schema)).copied()
+    }
+
+    /// `None` for a part of a document that is no schema.
+    pub(super) fn draft(&self, schema: &Json) -> Option<u16> {
+        self.drafts.get(&identity(schema)).copied()
+    }
+
+    /// The only schema that a link such as `#name` can mean, wherever the validation has come from.
+    pub(super) fn sole_anchor(&self, link: &str) -> Option<&'a Json> {
+        match self.anchors.get(link.strip_prefix('#')?)?[..] {
+            [only] => Some(only),
+            _ => None,
+        }
     }
 
     /// What its `$dynamicRef` or `$recursiveRef` points to, if the validation begins at `root`.
@@ -107,7 +146,7 @@ impl<'a> Links<'a> {
             .named
             .get(address.as_str())
             .copied()
-            .or_else(|| imported(imports, address.as_str()));
+            .or_else(|| imported(imports, link, address.as_str()));
         let mut target = match document {
             Some(document) => document,
             None if address.host_str() == Some("json-schema.org") => return Ok(&ANYTHING),
@@ -142,9 +181,13 @@ impl<'a> Links<'a> {
             matches!(schema, Json::Object(_) | Json::Bool(_)),
             "a schema must be an object, true or false"
         );
-        if !self.visited.insert(identity(schema)) {
+        if self.drafts.contains_key(&identity(schema)) {
             return Ok(());
         }
+        let around = self.draft;
+        self.draft = schema["$schema"].text().map(draft_of).or(around);
+        self.drafts
+            .insert(identity(schema), self.draft.unwrap_or(ANY_DRAFT));
         let id = schema["$id"].text().or(schema["id"].text());
         let (base, anchor) =
             id.map_or(Ok((Rc::clone(base), String::new())), |id| join(base, id))?;
@@ -158,6 +201,10 @@ impl<'a> Links<'a> {
         ];
         for anchor in anchors.into_iter().flatten().filter(|it| !it.is_empty()) {
             self.named.insert(format!("{base}#{anchor}"), schema);
+            self.anchors
+                .entry(anchor.to_owned())
+                .or_default()
+                .push(schema);
         }
         let recursive = schema["$recursiveAnchor"].is_true().then_some("");
         if let Some(anchor) = schema["$dynamicAnchor"].text().or(recursive) {
@@ -170,7 +217,9 @@ impl<'a> Links<'a> {
         keywords.try_for_each(|(name, value)| {
             self.keyword(name, value, &base)
                 .map_err(|fault| fault.within(name))
-        })
+        })?;
+        self.draft = around;
+        Ok(())
     }
 
     fn keyword(&mut self, name: &str, value: &'a Json, base: &Rc<Url>) -> Verdict {

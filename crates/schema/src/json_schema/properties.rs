@@ -10,6 +10,7 @@ use regex::{Regex, RegexBuilder};
 use super::compatibility::Comparison;
 use super::constraints::lacking;
 use super::links::ANYTHING;
+use super::opaque::plain_unevaluated;
 use crate::comparison::{Fault, Verdict, Work, require};
 use crate::json::Json;
 
@@ -86,7 +87,7 @@ impl<'a> Properties<'a> {
             patterns,
             others: schema
                 .get("additionalProperties")
-                .or(schema.get("unevaluatedProperties"))
+                .or(plain_unevaluated(schema, "unevaluatedProperties"))
                 .unwrap_or(&ANYTHING),
         })
     }
@@ -107,6 +108,10 @@ impl<'a> Properties<'a> {
     /// The patterns of which it is not known which names they match.
     fn unknown(&self) -> impl Iterator<Item = &Pattern<'a>> {
         self.patterns.iter().filter(|it| it.compiled.is_none())
+    }
+
+    pub(super) fn has_unknown_patterns(&self) -> bool {
+        self.unknown().next().is_some()
     }
 
     /// Whether a name can be left over for `others`.

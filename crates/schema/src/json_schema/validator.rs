@@ -9,13 +9,11 @@ use std::collections::{BTreeSet, HashMap};
 use boon::{Compiler, Draft, ErrorKind, SchemaIndex, Schemas, ValidationError};
 use serde_json::{Map, Value, json};
 
+use super::drafts::{ANY_DRAFT, draft_of, is_ignored};
 use super::links::{BASE, Links, identity};
 use super::payload::FOR_NAN;
 use crate::comparison::{Fault, Verdict};
 use crate::json::Json;
-
-/// The draft of a schema that names none, or an unknown one. It has the keywords of all drafts.
-const ANY_DRAFT: u16 = u16::MAX;
 
 pub(super) struct Validator {
     schemas: Schemas,
@@ -130,8 +128,7 @@ impl<'a> Translation<'a> {
     ) -> Option<(&'a str, Value)> {
         let has_prefix = draft >= 2020 && schema.get("prefixItems").is_some();
         let copied = match keyword {
-            _ if draft < first_draft(keyword) => return None,
-            "dependencies" if matches!(draft, 2019 | 2020) => return None,
+            _ if is_ignored(keyword, draft) => return None,
             "additionalItems" if has_prefix => return None,
             "items" if has_prefix => return Some(("additionalItems", self.schemas(value, draft))),
             "prefixItems" => return Some(("items", self.schemas(value, draft))),
@@ -217,35 +214,6 @@ impl<'a> Translation<'a> {
 
 fn plain(json: &Json) -> Value {
     serde_json::from_str(&json.to_string()).unwrap_or_default()
-}
-
-fn draft_of(address: &str) -> u16 {
-    let drafts = [
-        ("draft-04", 4),
-        ("draft-06", 6),
-        ("draft-07", 7),
-        ("draft/2019-09", 2019),
-        ("draft/2020-12", 2020),
-    ];
-    let is_named = |name| address.contains(&format!("json-schema.org/{name}/"));
-    let known = drafts.into_iter().find(|(name, _)| is_named(*name));
-    known.map_or(ANY_DRAFT, |(_, draft)| draft)
-}
-
-/// The draft that has brought a keyword.
-fn first_draft(keyword: &str) -> u16 {
-    match keyword {
-        "const" | "contains" | "propertyNames" => 6,
-        "if" | "then" | "else" => 7,
-        "dependentRequired"
-        | "dependentSchemas"
-        | "minContains"
-        | "maxContains"
-        | "unevaluatedItems"
-        | "unevaluatedProperties" => 2019,
-        "prefixItems" => 2020,
-        _ => 4,
-    }
 }
 
 /// `None` if the error only comes from boon's use of doubles: for it, 19.99 is no multiple of 0.01.

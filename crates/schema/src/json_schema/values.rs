@@ -2,12 +2,31 @@
 
 use std::collections::HashSet;
 
-use super::compatibility::{Comparison, Shape};
+use super::compatibility::{Comparison, Shape, kind_of};
 use super::constraints::{Range, item_schemas};
+use super::links::identity;
 use super::properties::{Properties, compile};
 use crate::comparison::{Fault, Work};
 use crate::json::Json;
 use crate::number::Number;
+
+/// How to count a value that depends on a keyword or a pattern which cannot be evaluated.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Bound {
+    /// As refused.
+    Surely,
+    /// As admitted.
+    Possibly,
+}
+
+impl Bound {
+    fn opposite(self) -> Self {
+        match self {
+            Self::Surely => Self::Possibly,
+            Self::Possibly => Self::Surely,
+        }
+    }
+}
 
 impl<'a> Comparison<'a> {
     /// Those of `values` that have the shape.
@@ -15,33 +34,47 @@ impl<'a> Comparison<'a> {
         &self,
         shape: &Shape<'a>,
         mut values: Vec<&'a Json>,
+        bound: Bound,
         work: &mut Work,
     ) -> Result<Vec<&'a Json>, Fault> {
         work.spend(1 + values.len())?;
+        if values.is_empty() {
+            return Ok(values);
+        }
         match shape {
             Shape::Schema(inner) => work.deeper(inner.members().len(), &mut |work| {
-                values = self.admitted(&self.shape(inner), std::mem::take(&mut values), work)?;
+                values =
+                    self.admitted(&self.shape(inner), std::mem::take(&mut values), bound, work)?;
                 Ok(())
             })?,
             Shape::All(parts) => {
                 for part in parts {
-                    values = self.admitted(part, values, work)?;
+                    values = self.admitted(part, values, bound, work)?;
                 }
             }
-            Shape::Any(choices, is_exclusive) => {
-                let (mut once, mut twice) = (HashSet::new(), HashSet::new());
+            Shape::Any(choices) => {
+                let mut left = values.clone();
                 for choice in choices {
-                    let admitted = self.admitted(choice, values.clone(), work)?;
-                    let places = admitted.into_iter().map(std::ptr::from_ref);
-                    twice.extend(places.filter(|it| !once.insert(*it) && *is_exclusive));
+                    left = self.rejected(choice, left, bound, work)?;
                 }
-                once.retain(|it| !twice.contains(it));
-                values.retain(|it| once.contains(&std::ptr::from_ref(*it)));
+                values = without(values, &left);
+            }
+            Shape::AtMostOne(branches) => {
+                let mut once = HashSet::new();
+                let mut twice = Vec::new();
+                for branch in *branches {
+                    let admitted = self.admitted(
+                        &Shape::Schema(branch),
+                        values.clone(),
+                        bound.opposite(),
+                        work,
+                    )?;
+                    twice.extend(admitted.into_iter().filter(|it| !once.insert(identity(it))));
+                }
+                values = without(values, &twice);
             }
             Shape::Not(inner) => {
-                let excluded = self.admitted(&Shape::Schema(inner), values.clone(), work)?;
-                let excluded: HashSet<_> = excluded.into_iter().map(std::ptr::from_ref).collect();
-                values.retain(|it| !excluded.contains(&std::ptr::from_ref(*it)));
+                values = self.rejected(&Shape::Schema(inner), values, bound.opposite(), work)?
             }
             Shape::Values(known) => {
                 let all = known.iter().chain(values.iter().copied());
@@ -49,23 +82,47 @@ impl<'a> Comparison<'a> {
                 let known: HashSet<_> = known.iter().map(canonical).collect();
                 values.retain(|it| known.contains(&canonical(it)));
             }
-            Shape::Typed(name, schema) => {
+            Shape::Opaque(keyword, _) => {
+                values.retain(|it| {
+                    !keyword.concerns(type_of(it)) || self.guess(keyword.name(), bound)
+                });
+            }
+            Shape::Typed(name, schema) | Shape::IfTyped(name, schema) => {
                 let has_text = *name == "string" && values.iter().any(|it| it.text().is_some());
                 let pattern = schema["pattern"].text().filter(|_| has_text);
                 let pattern = pattern.map(|it| compile(it, work)).transpose()?;
                 let mut admitted = Vec::new();
                 for value in values {
-                    let matches = pattern.as_ref().zip(value.text());
-                    let matches = matches
-                        .is_none_or(|(it, text)| it.as_ref().is_some_and(|it| it.is_match(text)));
-                    if matches && self.is_within(name, schema, value, work)? {
-                        admitted.push(value);
-                    }
+                    let passes = match (&pattern, value.text()) {
+                        _ if type_of(value) != kind_of(name) => matches!(shape, Shape::IfTyped(..)),
+                        (Some(Some(pattern)), Some(text)) if !pattern.is_match(text) => false,
+                        (Some(None), Some(_)) if !self.guess("pattern", bound) => false,
+                        _ => self.is_within(name, schema, value, bound, work)?,
+                    };
+                    admitted.extend(passes.then_some(value));
                 }
                 values = admitted;
             }
         }
         Ok(values)
+    }
+
+    /// Those of `values` that are not [admitted](Self::admitted).
+    pub(super) fn rejected(
+        &self,
+        shape: &Shape<'a>,
+        values: Vec<&'a Json>,
+        bound: Bound,
+        work: &mut Work,
+    ) -> Result<Vec<&'a Json>, Fault> {
+        let admitted = self.admitted(shape, values.clone(), bound, work)?;
+        Ok(without(values, &admitted))
+    }
+
+    /// Whether a value passes a keyword that cannot be evaluated.
+    fn guess(&self, keyword: &'static str, bound: Bound) -> bool {
+        self.doubt.set(keyword);
+        bound == Bound::Possibly
     }
 
     /// Whether a value has the type, and keeps its constraints apart from a pattern.
@@ -74,6 +131,7 @@ impl<'a> Comparison<'a> {
         of_type: &str,
         schema: &'a Json,
         value: &'a Json,
+        bound: Bound,
         work: &mut Work,
     ) -> Result<bool, Fault> {
         let counts = |of: &str, count: usize| {
@@ -98,6 +156,9 @@ impl<'a> Comparison<'a> {
             }
             ("object", Json::Object(members)) => {
                 let (properties, given) = (Properties::of(schema, work)?, value.by_name());
+                if properties.has_unknown_patterns() {
+                    return Ok(self.guess("patternProperties", bound));
+                }
                 for (name, member) in members {
                     parts.extend(properties.get(name).into_iter().map(|it| (it, member)));
                 }
@@ -114,12 +175,11 @@ impl<'a> Comparison<'a> {
                 let mut required = required.iter().filter_map(Json::text);
                 counts("Properties", members.len()) && required.all(|it| given.contains_key(it))
             }
-            // Without `type`, constraints concern only the values of their own type.
-            _ => schema.get("type").is_none(),
+            _ => false,
         };
         for (schema, part) in parts {
             if self
-                .admitted(&Shape::Schema(schema), vec![part], work)?
+                .admitted(&Shape::Schema(schema), vec![part], bound, work)?
                 .is_empty()
             {
                 return Ok(false);
@@ -129,8 +189,25 @@ impl<'a> Comparison<'a> {
     }
 }
 
+fn without<'a>(mut values: Vec<&'a Json>, removed: &[&'a Json]) -> Vec<&'a Json> {
+    let removed: HashSet<_> = removed.iter().map(|it| identity(it)).collect();
+    values.retain(|it| !removed.contains(&identity(it)));
+    values
+}
+
+fn type_of(value: &Json) -> &'static str {
+    match value {
+        Json::Null => "null",
+        Json::Bool(_) => "boolean",
+        Json::Number(_) => "number",
+        Json::Text(_) => "string",
+        Json::Array(_) => "array",
+        Json::Object(_) => "object",
+    }
+}
+
 /// A text that equal values share. 1 equals 1.0.
-fn canonical(value: &Json) -> String {
+pub(super) fn canonical(value: &Json) -> String {
     match value {
         Json::Number(_) => format!("{:?}", Number::of(value)),
         Json::Array(items) => format!(

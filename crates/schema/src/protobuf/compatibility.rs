@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor};
 
 use super::Protobuf;
-use super::names::unmarked;
+use super::names::{is_synthetic, unmarked};
 use crate::comparison::{Verdict, Work, require};
 
 impl Protobuf {
@@ -146,9 +146,10 @@ pub(super) fn is_required(field: &FieldDescriptor) -> bool {
     field.cardinality() == Cardinality::Required
 }
 
-/// The oneof that the file declares, and not the hidden one of an `optional` field.
+/// The oneof that the file declares, and not the synthetic one of an `optional` field, which some clients write out.
 fn oneof_of(field: &FieldDescriptor) -> Option<OneofDescriptor> {
     field
         .containing_oneof()
         .filter(|_| !field.field_descriptor_proto().proto3_optional())
+        .filter(|it| it.fields().len() > 1 || !is_synthetic(it.name(), field.name()))
 }

@@ -19,6 +19,13 @@ pub(super) fn unmarked(name: &str) -> &str {
     name.split_once(MARK).map_or(name, |(own, _)| own)
 }
 
+/// Whether a oneof has the name that protoc gives the synthetic oneof of the `optional` field `field`.
+pub(super) fn is_synthetic(oneof: &str, field: &str) -> bool {
+    let name = oneof.trim_start_matches('X');
+    let field = unmarked(field);
+    name.strip_prefix('_') == Some(field) || name == field && name.starts_with('_')
+}
+
 /// The file as the linker accepts it.
 pub(super) fn linkable(file: File) -> Result<File, Fault> {
     let bytes = file.file_descriptor_proto().encode_to_vec();

@@ -156,11 +156,8 @@ pub(super) fn without_custom(file: &File) -> Result<File, Fault> {
 /// The file with the import that Confluent's options need. Their tags decide which fields a client encrypts.
 pub(super) fn with_confluent_import(file: &File) -> Result<File, Fault> {
     let mut descriptor = file.file_descriptor_proto().clone();
-    if file
-        .source()
-        .is_none_or(|text| !text.contains("confluent."))
-        || file.name() == CONFLUENT_META
-    {
+    let is_mentioned = String::from_utf8_lossy(&descriptor.encode_to_vec()).contains("confluent.");
+    if !is_mentioned || file.name() == CONFLUENT_META {
         return Ok(file.clone());
     }
     if !descriptor.dependency.iter().any(|it| it == CONFLUENT_META) {

@@ -1,7 +1,6 @@
 //! JSON Schema's text, links and rules.
 
-use ottla_protocol::testing::{Random, seeds};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{assert_invalid, directions, parse};
 use crate::Format::Json;
@@ -178,81 +177,6 @@ fn changes_are_judged_in_both_directions() {
             expected,
             "{old} to {new}"
         );
-    }
-}
-
-fn random_schema(random: &mut Random, depth: u32) -> Value {
-    let (kind, number) = (
-        random.below(if depth == 0 { 7 } else { 14 }),
-        random.below(3),
-    );
-    let mut inner = || random_schema(random, depth - 1);
-    match kind {
-        0 => json!(number > 0),
-        1 => json!({"type": "integer", "minimum": number}),
-        2 => json!({"type": ["number", "null"], "maximum": number}),
-        3 => json!({"type": "string", "maxLength": number}),
-        4 => json!({"enum": [number, "a"]}),
-        5 => {
-            json!({"type": (["integer", "number"][number as usize % 2]), "exclusiveMinimum": number, "multipleOf": 0.5})
-        }
-        6 => json!({"enum": [[number], {"a": number}, null]}),
-        7 | 8 => {
-            let pattern = ["^a", "^(.*)$", "b$"][number as usize];
-            json!({"type": "object", "patternProperties": {pattern: inner()}, "additionalProperties": inner()})
-        }
-        9 => json!({"type": "array", "items": inner(), "minItems": number / 2}),
-        10 => {
-            json!({"type": "object", "properties": {"a": inner()}, "additionalProperties": inner(), "required": (&["a", "b"][..number as usize])})
-        }
-        11 => json!({"anyOf": [inner(), inner()]}),
-        12 => json!({"allOf": [inner(), inner()]}),
-        _ => json!({"not": inner()}),
-    }
-}
-
-#[test]
-fn a_compatible_reader_accepts_every_value_that_the_writer_accepts() {
-    let scalars = json!([null, 0, 1, 2, 0.5, "", "a", "ab", [], {}]);
-    let values = scalars.as_array().unwrap().iter().flat_map(|it| {
-        [
-            json!(it),
-            json!([it]),
-            json!({"a": it}),
-            json!({"b": it}),
-            json!({"ab": it}),
-            json!({"a": 1, "b": it}),
-        ]
-    });
-    let values: Vec<_> = values.map(|it| it.to_string()).collect();
-    for seed in seeds(10) {
-        let mut random = Random(seed);
-        let schemas: Vec<_> = (0..30)
-            .map(|_| parse(Json, &random_schema(&mut random, 2).to_string()))
-            .collect();
-        for writer in &schemas {
-            assert_eq!(
-                writer.cannot_read(&parse(Json, writer.text())),
-                Ok(None),
-                "{}",
-                writer.text()
-            );
-            let written: Vec<_> = values
-                .iter()
-                .filter_map(|it| writer.encode(it.as_bytes(), None).ok())
-                .collect();
-            for reader in schemas
-                .iter()
-                .filter(|it| it.cannot_read(writer) == Ok(None))
-            {
-                assert!(
-                    written.iter().all(|it| reader.read(writer, it).is_ok()),
-                    "{} reads {}",
-                    reader.text(),
-                    writer.text()
-                );
-            }
-        }
     }
 }
 

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use crate::cli::connect::{CommandError, notice};
 use crate::cli::registry::RegistryArgs;
 use crate::client::schema_decoder::{SchemaSource, Side};
-use crate::client::schema_registry::versions_path;
+use crate::client::schema_registry::{escaped, versions_path};
 
 const LATEST: &str = "latest";
 
@@ -87,7 +87,11 @@ fn fetch(
     let guid_in = |answer: &serde_json::Value| answer["guid"].as_str()?.parse::<Uuid>().ok();
     if let Ok(id) = which.parse() {
         let schema = client.schema(SchemaId::Id(id), &usual)?;
-        let found = client.look_up(&format!("/schemas/ids/{id}"));
+        let path = format!("/schemas/ids/{id}");
+        // The subject decides in which context the id is, but some registries find an id only without one.
+        let found = client
+            .look_up(&format!("{path}?subject={}", escaped(usual.as_str())))
+            .or_else(|_| client.look_up(&path));
         let guid = found.ok().and_then(|it| guid_in(&it));
         return Ok(Registered { id, guid, schema });
     }
@@ -100,6 +104,8 @@ fn fetch(
     let id = found["id"].as_i64().and_then(|it| it.try_into().ok());
     let id =
         id.ok_or_else(|| CommandError::Failed(format!("the registry names no id for {subject}")))?;
+    // The registry may have found the subject in another context.
+    let subject = found["subject"].as_str().map_or(subject, Subject::new);
     Ok(Registered {
         id,
         guid: guid_in(&found),

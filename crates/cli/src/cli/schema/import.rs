@@ -29,6 +29,9 @@ const MEMBERS: [&str; 8] = [
     "ruleSet",
 ];
 
+/// The config that all contexts inherit.
+const GLOBAL_CONFIG: &str = "/config/%3A.__GLOBAL%3A";
+
 const UNFINISHED: &str =
     "The target stays in the mode IMPORT, and takes no new schemas. Run this command again";
 
@@ -68,6 +71,11 @@ pub(super) fn run(
     {
         let path = path.trim_end_matches('/').to_owned();
         configs.extend(source.find(&path)?.map(|config| (path, config)));
+    }
+    match source.find(GLOBAL_CONFIG) {
+        // Only newer registries have this context.
+        Err(error) if error.is_refusal() => {}
+        found => configs.extend(found?.map(|config| (GLOBAL_CONFIG.to_owned(), config))),
     }
     let mut mode = target.get("/mode")?;
     if mode["mode"] == "IMPORT" {
@@ -354,7 +362,7 @@ fn copy_config(target: &RegistryClient, path: &str, config: &Value) -> Result<()
     members
         .filter(|(name, value)| !value.is_null() && (**value != false || *name == "normalize"))
         // A registry also shows this level if nobody has set one, so it must not replace that of the target.
-        .filter(|(_, value)| path != "/config" || **value != "BACKWARD")
+        .filter(|(_, value)| !["/config", GLOBAL_CONFIG].contains(&path) || **value != "BACKWARD")
         .try_for_each(|(name, value)| {
             let name = if name == "compatibilityLevel" {
                 "compatibility"

@@ -1,0 +1,155 @@
+//! `oneOf` refuses a value that fits two branches, so a new or wider branch can make old data invalid.
+
+use super::compatibility::{Comparison, Shape, kind_of};
+use super::links::ANYTHING;
+use super::properties::Properties;
+use super::values::Bound;
+use crate::comparison::{Fault, Verdict, Work, require};
+use crate::json::Json;
+
+/// The levels of required properties that are searched for a difference between two branches.
+const MAX_LEVELS: usize = 3;
+
+/// What is known about a value besides the two shapes that are compared.
+#[derive(Clone, Copy)]
+struct Known<'a> {
+    /// If it is an object, a schema that it fits.
+    object: Option<&'a Json>,
+    /// The number of properties that have led to it.
+    level: usize,
+}
+
+impl<'a> Comparison<'a> {
+    /// Checks that no value of the shape `written` fits two of `branches`.
+    pub(super) fn keeps_apart(
+        &self,
+        branches: &'a [Json],
+        written: &Shape<'a>,
+        work: &mut Work,
+    ) -> Verdict {
+        let mut earlier = Vec::new();
+        let mut known = Known {
+            object: None,
+            level: 0,
+        };
+        for part in written.parts() {
+            match part {
+                Shape::AtMostOne(branches) => earlier = Vec::from_iter(*branches),
+                Shape::Typed("object", schema) => known.object = Some(schema),
+                _ => {}
+            }
+        }
+        // Two branches that are within two different branches of the writer's `oneOf` share none of its values.
+        let mut is_within = Vec::new();
+        for branch in branches {
+            let origin = earlier
+                .iter()
+                .position(|it| self.accepts(it, branch, work).is_ok());
+            is_within.push(origin.map(|at| earlier.remove(at)).is_some());
+        }
+        for (at, branch) in branches
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| !is_within[*at])
+        {
+            let branch = Shape::Schema(branch);
+            if self.are_apart(&branch, written, known, work)? {
+                continue;
+            }
+            for (other_at, other) in branches
+                .iter()
+                .enumerate()
+                .filter(|(other, _)| *other != at)
+            {
+                let other = Shape::Schema(other);
+                require!(
+                    self.are_apart(&branch, &other, known, work)?
+                        || self.are_apart(&other, written, known, work)?,
+                    "the data may fit both the branches {} and {} of \"oneOf\", which refuses that. Use \"anyOf\", or tell \
+                     the branches apart by a required property",
+                    at.min(other_at),
+                    at.max(other_at)
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether surely no value has both shapes.
+    fn are_apart(
+        &self,
+        one: &Shape<'a>,
+        other: &Shape<'a>,
+        known: Known<'a>,
+        work: &mut Work,
+    ) -> Result<bool, Fault> {
+        use Shape::{All, Any, IfTyped, Schema, Typed};
+        work.spend(1)?;
+        for (one, other) in [(one, other), (other, one)] {
+            if let Some(values) = one.listed() {
+                let values = self.admitted(one, values, Bound::Possibly, work)?;
+                return Ok(self
+                    .admitted(other, values, Bound::Possibly, work)?
+                    .is_empty());
+            }
+        }
+        match (one, other) {
+            (Schema(schema), other) | (other, Schema(schema)) => {
+                let mut are_apart = false;
+                work.deeper(schema.members().len(), &mut |work| {
+                    are_apart = self.are_apart(&self.shape(schema), other, known, work)?;
+                    Ok(())
+                })?;
+                Ok(are_apart)
+            }
+            (Any(choices), other) | (other, Any(choices)) => {
+                choices.iter().try_fold(true, |all, it| {
+                    Ok(all && self.are_apart(it, other, known, work)?)
+                })
+            }
+            (All(parts), other) | (other, All(parts)) => parts.iter().try_fold(false, |any, it| {
+                Ok(any || self.are_apart(it, other, known, work)?)
+            }),
+            (Typed(own, _), Typed(other, _)) if kind_of(own) != kind_of(other) => Ok(true),
+            (IfTyped(..), IfTyped(..)) if known.object.is_none() => Ok(false),
+            (
+                Typed("object", one) | IfTyped("object", one),
+                Typed("object", other) | IfTyped("object", other),
+            ) => self.differ_in_a_property(one, other, known, work),
+            _ => Ok(false),
+        }
+    }
+
+    /// Whether an object needs a property for which no value fits both schemas.
+    fn differ_in_a_property(
+        &self,
+        one: &'a Json,
+        other: &'a Json,
+        known: Known<'a>,
+        work: &mut Work,
+    ) -> Result<bool, Fault> {
+        let own = Properties::of(one, work)?;
+        let others = Properties::of(other, work)?;
+        if known.level == MAX_LEVELS || own.has_unknown_patterns() || others.has_unknown_patterns()
+        {
+            return Ok(false);
+        }
+        let within = Known {
+            object: None,
+            level: known.level + 1,
+        };
+        let schemas = [one, other, known.object.unwrap_or(&ANYTHING)];
+        for name in schemas
+            .iter()
+            .flat_map(|it| it["required"].items())
+            .filter_map(Json::text)
+        {
+            let [own, others] = [&own, &others]
+                .map(|it| Shape::All(it.get(name).into_iter().map(Shape::Schema).collect()));
+            if self.are_apart(&own, &others, within, work)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
