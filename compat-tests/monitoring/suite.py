@@ -144,7 +144,8 @@ def no_client_breaks_the_page(context: Context) -> None:
         for seed in range(5):
             known = connection.call(schema.GET_TELEMETRY_SUBSCRIPTIONS, 0, {"client_instance_id": wire.NO_UUID})
             pushed = connection.call(schema.PUSH_TELEMETRY, 0, {
-                "client_instance_id": known["client_instance_id"], "subscription_id": known["subscription_id"], "metrics": pushed_metrics(seed)})
+                "client_instance_id": known["client_instance_id"], "subscription_id": known["subscription_id"],
+                "metrics": pushed_metrics(seed)})
             assert pushed["error_code"] == 0, pushed
     login = base64.b64encode(f"ottla:{PAGE_PASSWORD}".encode()).decode()
     request = urllib.request.Request(f"http://127.0.0.1:{port}/metrics", headers={"Authorization": f"Basic {login}"})

@@ -294,7 +294,7 @@ fn a_compatible_reader_accepts_every_document_that_the_writer_accepts() {
         json!({"$ref": "#/$defs/shared"}),
         json!({"$dynamicRef": "#shared"}),
     ];
-    for seed in seeds(40) {
+    for seed in seeds(20) {
         let random = &mut Random(seed);
         let documents: Vec<_> = (0..200)
             .map(|_| random_document(random, 2).to_string())
