@@ -163,31 +163,6 @@ async fn expired_batches_are_deleted_one_by_one_and_consumers_continue_at_the_ea
 }
 
 #[tokio::test]
-async fn with_grace_new_readers_skip_expired_batches_that_others_can_still_read() {
-    let mut broker = TestBroker::start_with(&[CHECKS, ("ottla.retention.mode", "grace")]).await;
-    let mut client = broker.client().await;
-    client.create_topic("t", 1, &[]).await;
-    assert_eq!(client.list_offset("t", 0, EARLIEST).await.offset, 0);
-    client
-        .produce("t", 0, records::at(&[(HOUR_MS, "old")]))
-        .await;
-    client.produce("t", 0, records::batch(&["new"])).await;
-    wait_for_start(&mut client, "t", 1).await;
-    broker.restart().await;
-    let mut client = broker.client().await;
-    for place in [EARLIEST, 0] {
-        assert_eq!(client.list_offset("t", 0, place).await.offset, 1);
-    }
-    let data = client.fetch("t", 0, 0, 1 << 20).await;
-    assert_eq!(records::values(&data.records.unwrap()), ["old", "new"]);
-    assert_eq!(delete_records(&mut client, "t", &[(0, 1)]).await, [(0, 1)]);
-    assert_eq!(
-        client.fetch("t", 0, 0, 1 << 20).await.error_code,
-        OUT_OF_RANGE
-    );
-}
-
-#[tokio::test]
 async fn strict_retention_by_size_deletes_single_batches() {
     let broker = TestBroker::start_with(&[CHECKS, ("ottla.retention.mode", "strict")]).await;
     let mut client = broker.client().await;

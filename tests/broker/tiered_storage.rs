@@ -359,7 +359,7 @@ async fn retention_and_deleted_records_are_exact_in_the_tier() {
     client
         .alter_topic(
             "t",
-            &[("retention.ms", "1000"), ("ottla.retention.mode", "grace")],
+            &[("retention.ms", "1000"), ("ottla.retention.mode", "kafka")],
         )
         .await;
     node.wait_for(EARLIEST, 45).await;

@@ -25,7 +25,6 @@ EARLIEST = -2
 DAY_MS = 86_400_000
 BRISK = {"log.retention.check.interval.ms": "300", "log.initial.task.delay.ms": "0", "offsets.topic.num.partitions": "1",
          "group.initial.rebalance.delay.ms": "0"}
-GRACE = BRISK | {"ottla.retention.mode": "grace"}
 EXPIRING, KEPT = 300, 50
 
 
@@ -131,7 +130,7 @@ def write_aged(nodes: list[Started], replicas: list[int]) -> None:
 
 
 def check_inherited(node: Started, number: int) -> None:
-    """In the mode `grace`, the segment of `write_aged` is whole and still active, also after a restart."""
+    """The segment of `write_aged` is whole and still active, also after a restart."""
     for _ in range(2):
         wait_for_checks(node, number)
         assert earliest(node, "invoices") == 0
@@ -146,7 +145,7 @@ def a_directory_of_apache_kafka_keeps_its_records(context: Context) -> None:
     kafka = context.brokers.adopt(ApacheKafka(BRISK)).start()
     write_aged([kafka], [1])
     kafka.stop()
-    ours = context.brokers.adopt(context.brokers.make(GRACE))
+    ours = context.brokers.adopt(context.brokers.make(BRISK))
     ours.data = kafka.data
     check_inherited(ours.start(), 1)
 
@@ -155,7 +154,7 @@ def a_directory_of_apache_kafka_keeps_its_records(context: Context) -> None:
 def a_follower_of_apache_kafka_keeps_its_records(context: Context) -> None:
     only_for_ottla(context)
     cluster = Cluster(context, 1)
-    kafka, ours = cluster.apache_kafka(1, BRISK).start(), cluster.broker(2, GRACE).start()
+    kafka, ours = cluster.apache_kafka(1, BRISK).start(), cluster.broker(2, BRISK).start()
     write_aged([kafka, ours], [1, 2])
     wait_for_checks(ours, 2)
     kafka.stop()

@@ -437,7 +437,6 @@ impl RunningBroker {
             let _ = partitions.check_dirs();
             partitions.close_late_replicas();
             partitions.checkpoint_high_watermarks();
-            partitions.checkpoint_retention_at(broker_epoch);
             partitions.logs().close(broker_epoch)
         });
         let closed = closed.await.map_err(io::Error::other)?;

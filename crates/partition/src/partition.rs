@@ -28,7 +28,6 @@ use crate::partition::flushed_offset::FlushedOffset;
 use crate::partition::flusher::Flusher;
 use crate::partition::replication::Replication;
 use crate::partition::retention::expired_records::ExpiredInTier;
-use crate::partition::retention::grace::GraceState;
 use crate::partition::role::{Assignment, AtomicAssignment, Role};
 use crate::partition::topic_rules::TopicRules;
 use crate::partition::verification::{VerificationGuard, Verifications};
@@ -198,8 +197,6 @@ pub struct Partition {
     high_watermark: AtomicI64,
     rules: ArcSwap<TopicRules>,
     delivery_delay: DeliveryDelay,
-    /// Never held during I/O.
-    grace: Mutex<GraceState>,
     /// The high watermark at the last retention check.
     checked_end: AtomicI64,
     expired_in_tier: ExpiredInTier,
@@ -247,7 +244,6 @@ impl Partition {
             high_watermark: AtomicI64::new(end.0),
             delivery_delay: DeliveryDelay::new(rules.delivery_delay_ms),
             rules: ArcSwap::new(rules),
-            grace: Mutex::default(),
             checked_end: AtomicI64::new(end.0),
             expired_in_tier: ExpiredInTier::default(),
             waiters: Waiters::default(),
@@ -282,7 +278,7 @@ impl Partition {
         self.replication.ahead.forbid(&log);
         drop(log);
         self.delivery_delay.set(rules.delivery_delay_ms);
-        self.change_retention(&self.rules.swap(rules));
+        self.rules.store(rules);
         self.waiters.wake_all();
     }
 

@@ -18,7 +18,6 @@
 
 pub mod lost_records;
 pub mod partition_metadata;
-pub mod retention_checkpoint;
 pub(crate) mod uuid_text;
 
 use std::collections::BTreeMap;

@@ -12,7 +12,6 @@ mod append_origin;
 pub(crate) mod closed_segment;
 pub(crate) mod dir_name;
 mod disk_state;
-mod early_roll;
 pub(crate) mod flush;
 mod follower_append;
 mod inherited;

@@ -246,15 +246,6 @@ impl LogDir {
         Ok(self.subdirs()?.iter().any(is_log))
     }
 
-    /// Whether Apache Kafka seems to have run on the directory. It creates two checkpoint files at its start that Ottla
-    /// writes only after a compaction and in a cluster. By then Ottla usually has a journal.
-    pub fn looks_like_kafkas(&self) -> bool {
-        let has = |name| matches!(self.fs.stat(&self.path.join(name)), Ok(Some(_)));
-        has(checkpoint::CLEANER_FILE)
-            && has(checkpoint::HIGH_WATERMARK_FILE)
-            && !has(crate::journal::FILE_NAME)
-    }
-
     /// The subdirectories, including symbolic links that may point to one.
     pub(crate) fn subdirs(&self) -> io::Result<Vec<Entry>> {
         let mut entries = self.fs.list(&self.path)?;

@@ -85,7 +85,7 @@ own_files! {
     DAMAGED_JOURNAL "ottla.journal.*.removed" DataDir LeftOut Warning(DAMAGED_JOURNAL_WARNING) "a damaged journal, as it was found";
     JOURNAL_EXPIRY "ottla.journal.*.expires" DataDir LeftOut Nothing "marks a damaged journal for deletion after 7 days";
     JOURNAL_BARRIER "run-ottla-metadata-rollback-first" DataDir LeftOut Nothing "an empty directory that keeps Apache Kafka from starting while the journal may have records";
-    RETENTION "ottla.retention-checkpoint" DataDir LeftOut Nothing "the state of the retention mode `grace`";
+    RETENTION "ottla.retention-checkpoint" DataDir LeftOut Nothing "a leftover of Ottla 0.4.0 or earlier, which is not read";
     SCRUB "ottla.scrub-checkpoint" DataDir LeftOut Offsets "the progress of the scrubber";
     RECORDS_LOST "ottla.records-lost" DataDir LeftOut Nothing "why the directory may lack acknowledged records";
     INCOMPLETE_REPLICAS "ottla.incomplete-replicas" DataDir LeftOut Nothing "the replicas that are known to lack records";

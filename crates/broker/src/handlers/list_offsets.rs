@@ -35,7 +35,6 @@ use crate::client_usage::handles::invalid_request;
 use crate::cluster_health::ExpiredRecords;
 use crate::computation::spawn;
 use crate::error_code;
-use crate::partition::retention::Asker;
 use crate::partition::topic::Topic;
 use crate::partition::{Isolation, Partition};
 use crate::request::RequestContext;
@@ -55,8 +54,6 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
-/// The replica id of an ordinary client.
-const CONSUMER_REPLICA_ID: i32 = -1;
 /// The replica id of a client that asks any replica about its own log.
 const DEBUGGING_REPLICA_ID: i32 = -2;
 
@@ -86,19 +83,10 @@ pub(super) struct ListOffsets;
 
 /// What the sender of a request sees of a log.
 #[derive(Clone, Copy)]
-struct View<'a> {
+struct View {
     /// `None` for a follower, which sees the end of the log.
     isolation: Option<Isolation>,
     is_debugging: bool,
-    asker: Asker<'a>,
-}
-
-fn asker<'a>(context: &'a RequestContext<'_>, replica_id: i32) -> Asker<'a> {
-    Asker {
-        is_consumer: replica_id == CONSUMER_REPLICA_ID,
-        client_id: context.client(),
-        software: context.connection.software.get().map_or("", String::as_str),
-    }
 }
 
 /// The record or offset found, or `None` if there is none.
@@ -138,7 +126,6 @@ impl Handler for ListOffsets {
         let view = View {
             isolation: is_consumer.then(|| Isolation::from_wire(request.isolation_level)),
             is_debugging: request.replica_id.0 == DEBUGGING_REPLICA_ID,
-            asker: asker(context, request.replica_id.0),
         };
         let mut topics = Vec::with_capacity(request.topics.len());
         // With the positions of their topics and partitions in the response.
@@ -213,7 +200,7 @@ async fn look_up(
     broker: &Broker,
     topic: Option<&Topic>,
     version: i16,
-    view: View<'_>,
+    view: View,
     query: &ListOffsetsPartition,
 ) -> Result<Lookup, ResponseError> {
     let epoch = LeaderEpoch(query.current_leader_epoch);
@@ -252,7 +239,7 @@ fn unique(
 async fn find(
     broker: &Broker,
     partition: &Arc<Partition>,
-    view: View<'_>,
+    view: View,
     query: &ListOffsetsPartition,
     leader_epoch: LeaderEpoch,
 ) -> Result<Lookup, ResponseError> {
@@ -278,10 +265,7 @@ async fn find(
         ))
     };
     let copied_until = || (partition.copied_until()).map_err(|error| error_code::of_read(&error));
-    let earliest = || match partition.hides_expired_from(&view.asker) {
-        true => partition.offer_earliest_offset(broker.now()).min(end),
-        false => visible.offsets.log_start,
-    };
+    let earliest = visible.offsets.log_start;
     let found = match query.timestamp {
         // Its searches still end where a consumer's do: our commands use this id to find expired records.
         LATEST if view.is_debugging => {
@@ -292,8 +276,8 @@ async fn find(
         LATEST if may_be_deposed(broker, partition) => Err(ResponseError::LeaderNotAvailable),
         LATEST if is_behind => Err(ResponseError::OffsetNotAvailable),
         LATEST => Ok(Some((Timestamp::NONE, end, partition.leader_epoch()))),
-        EARLIEST => Ok(at(earliest())),
-        EARLIEST_LOCAL => Ok(at(earliest().max(partition.reader().local_start_offset()))),
+        EARLIEST => Ok(at(earliest)),
+        EARLIEST_LOCAL => Ok(at(earliest.max(partition.reader().local_start_offset()))),
         LATEST_TIERED => Ok(copied_until()?.and_then(|next| at(next.plus(-1)))),
         EARLIEST_PENDING_UPLOAD if partition.tier().is_none() => Ok(None),
         EARLIEST_PENDING_UPLOAD => Ok(at(copied_until()?.unwrap_or(visible.offsets.log_start))),
@@ -301,7 +285,6 @@ async fn find(
         timestamp => {
             let search = TimestampSearch {
                 partition: Arc::clone(partition),
-                from: earliest(),
                 end,
                 timestamp,
                 is_behind,

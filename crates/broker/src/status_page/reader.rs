@@ -145,7 +145,7 @@ impl Reader<'_> {
             status.size = to_i64(partition.reader().size());
             if with_offsets && let Ok(visible) = partition.visible_via(Source::Disk, now) {
                 let end = visible.offsets.high_watermark;
-                let start = partition.reader().earliest_offset().min(end);
+                let start = partition.reader().log_start_offset().min(end);
                 (status.start, status.end) = (start.0, end.0);
                 status.records = (partition.count_records(start, end, &mut search)).unwrap_or(-1);
             }

@@ -260,7 +260,7 @@ fn own_bounds(
     let start = partition
         .reader()
         .local_start_offset()
-        .max(partition.reader().earliest_offset());
+        .max(partition.reader().log_start_offset());
     let end = visible.offsets.high_watermark.max(start);
     let since = match place.time(now) {
         Some(time) => partition.reader().offset_for_timestamp(time, end)?,

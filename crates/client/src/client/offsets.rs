@@ -65,7 +65,7 @@ impl OffsetQuery {
     /// The first offset that can be read, although it may have expired.
     pub const LOG_START: Self = Self::EARLIEST.with_expired(true);
 
-    /// Whether the expired records count that can still be read.
+    /// Whether the expired records count that Ottla 0.4.0 hides from new readers in its retention mode `grace`.
     pub const fn with_expired(self, with_expired: bool) -> Self {
         Self {
             with_expired,

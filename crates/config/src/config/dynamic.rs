@@ -98,6 +98,9 @@ impl<'a> Layers<'a> {
             self.broker
         };
         let text = layer.text(name)?;
+        if super::topic::is_grace_mode(name, text) {
+            return Some("kafka");
+        }
         why_ignored(name, text, is_default)
             .is_none()
             .then_some(text)

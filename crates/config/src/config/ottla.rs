@@ -142,9 +142,8 @@ config_keys! {
         /// Muted warnings and notes of the status, each as `KIND:UNTIL:SUBJECT`. It takes effect only as a dynamic
         /// config, which `ottla cluster mute` sets.
         List "ottla.status.mutes" = "", ClusterWide, Any, Applied;
-        /// What happens to expired records, in topics that do not set the config of the same name: `kafka`, `strict` or
-        /// the deprecated `grace`.
-        String "ottla.retention.mode" = "kafka", ClusterWide, OneOf(&["grace", "strict", "kafka"]), Applied;
+        /// What happens to expired records, in topics that do not set the config of the same name: `kafka` or `strict`.
+        String "ottla.retention.mode" = "kafka", ClusterWide, OneOf(&["kafka", "strict"]), Applied;
         /// Read throughput limit of the log scrubber, in bytes per second. 0 pauses it.
         Long "ottla.scrub.bytes.per.second" = 8388608, ClusterWide, AtLeast(0), Applied;
         /// Time between the end of one scrub pass and the start of the next, in ms. With -1, passes run only on `ottla

@@ -89,9 +89,8 @@ config_keys! {
         /// retention.ms.
         Long "local.retention.ms" = "-2", ClusterWide, AtLeast(-2), Applied, from [same("log.local.retention.ms")];
         /// What happens to expired records. With `kafka`, they can be read until their whole segment has expired, as in Apache
-        /// Kafka. With `strict`, the next retention check deletes them. `grace` is deprecated: new readers skip them, but
-        /// they stay readable for a while.
-        String "ottla.retention.mode" = "kafka", ClusterWide, OneOf(&["grace", "strict", "kafka"]), Applied, from [same("ottla.retention.mode")];
+        /// Kafka. With `strict`, the next retention check deletes them.
+        String "ottla.retention.mode" = "kafka", ClusterWide, OneOf(&["kafka", "strict"]), Applied, from [same("ottla.retention.mode")];
         /// How many bytes of newer segments must follow a segment before the broker copies it to remote storage. 0
         /// means no delay, and -1 means the value of local.retention.bytes. The broker copies the segment as soon as
         /// either this key or remote.copy.lag.ms allows it.
@@ -173,7 +172,7 @@ pub fn validate_topic(
     validate_delivery_delay(overrides, effective)
 }
 
-/// As [`validate_topic`], for a change of the `current` configs of a topic. Configs that an older Apache Kafka has stored,
+/// As [`validate_topic`], for a change of the `current` configs of a topic. Configs that an older broker has stored,
 /// and that no longer exist, do not prevent changes of others.
 pub fn validate_topic_change(
     current: &BTreeMap<String, String>,
@@ -187,8 +186,16 @@ pub fn validate_topic_change(
         ));
     }
     let mut checked = altered.clone();
-    checked.retain(|name, text| topic_key(name).is_some() || current.get(name) != Some(text));
+    checked.retain(|name, text| {
+        let is_obsolete = topic_key(name).is_none() || is_grace_mode(name, text);
+        !is_obsolete || current.get(name) != Some(text)
+    });
     validate_topic(&checked, effective)
+}
+
+/// Whether this is the retention mode `grace`, which Ottla 0.4.0 and earlier could store. It is read as `kafka`.
+pub fn is_grace_mode(name: &str, text: &str) -> bool {
+    name == key_name!("ottla.retention.mode") && text.trim() == "grace"
 }
 
 /// Whether a topic with these configs of its own has records in a remote tier.
@@ -344,6 +351,16 @@ mod tests {
         assert_eq!(TOPIC_KEYS.len(), 37 + 2);
         assert_eq!(topic_key("retention.ms").unwrap().synonyms.len(), 3);
         assert!(topic_key("retention.m").is_none());
+    }
+
+    #[test]
+    fn the_grace_mode_cannot_be_set_but_a_stored_one_blocks_no_other_change() {
+        let grace = BTreeMap::from([("ottla.retention.mode".to_owned(), "grace".to_owned())]);
+        let effective = TopicConfig::default();
+        assert!(validate_topic_change(&BTreeMap::new(), &grace, &effective).is_err());
+        let mut altered = grace.clone();
+        altered.insert("retention.ms".to_owned(), "5".to_owned());
+        assert_eq!(validate_topic_change(&grace, &altered, &effective), Ok(()));
     }
 
     #[test]

@@ -283,20 +283,13 @@ impl SharePartitionManager {
         let visible = partition.visible(clock).await;
         let offsets = visible.map_err(failed)?.offsets;
         let age = match reset {
-            OffsetReset::Earliest => {
-                return Ok(partition
-                    .offer_earliest_offset(clock.now())
-                    .min(offsets.high_watermark));
-            }
+            OffsetReset::Earliest => return Ok(offsets.log_start.min(offsets.high_watermark)),
             OffsetReset::Latest => return Ok(offsets.high_watermark),
             OffsetReset::ByDuration(age) => i64::try_from(age.as_millis()).unwrap_or(i64::MAX),
         };
         let since = Timestamp(clock.now().0.saturating_sub(age).max(0));
         let (reader, end) = (partition.shared_reader(), offsets.high_watermark);
-        if let Some(found) = partition
-            .search_tiers(reader.earliest_offset(), since, end)
-            .await
-        {
+        if let Some(found) = partition.search_tiers(since, end).await {
             return Ok(found?.map_or(end, |found| found.offset));
         }
         let search = move || reader.offset_for_timestamp(since, end);

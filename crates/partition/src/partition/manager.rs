@@ -26,6 +26,7 @@ use crate::config::BrokerConfig;
 use crate::config::dynamic::{cordoned_log_dirs, is_cordoned, topic_config};
 use crate::config::healing::copy_rate;
 use crate::config::mirror_topic::Mirror;
+use crate::config::topic::is_grace_mode;
 use crate::lock::lock;
 use crate::metadata::delta::{ChangedTopic, MetadataDelta};
 use crate::metadata::image::{
@@ -40,7 +41,6 @@ use crate::partition::kept_tail::KeptTails;
 use crate::partition::log_dirs::{Fatal, LogDirs};
 use crate::partition::offline::OfflinePartitions;
 use crate::partition::replication::{ReplicaContext, ReplicaEvent};
-use crate::partition::retention::grace::GraceFiles;
 use crate::partition::role::{Assignment, Role, with_other_replicas};
 use crate::partition::topic::Topic;
 use crate::partition::topic_rules::TopicRules;
@@ -133,7 +133,6 @@ pub struct PartitionManager {
     scrubber: Scrubber,
     /// The file with the records that recovery has cut off the metadata log of a single node.
     lost_metadata: Option<PathBuf>,
-    grace: GraceFiles,
     trash: Trash,
     deleted: DeletedTopics,
     tier: Option<Arc<Tier>>,
@@ -156,7 +155,6 @@ impl PartitionManager {
     ) -> io::Result<Self> {
         let threads =
             usize::try_from(config.log.num_recovery_threads_per_data_dir).unwrap_or(1) * dirs.len();
-        let grace = GraceFiles::open(Arc::clone(&fs), &dirs, image, &config);
         let logs = LogManager::find(Arc::clone(&fs), dirs, threads, clock.now())?;
         logs.use_journals(u64::try_from(config.ottla.ottla_journal_bytes).unwrap_or(0));
         let flush_threads = config.thread_counts().flush_threads_per_dir;
@@ -208,7 +206,6 @@ impl PartitionManager {
             added: AddedReplicas::default(),
             removed: RemovedReplicas::default(),
             kept_tails: KeptTails::default(),
-            grace,
             trash,
             deleted: DeletedTopics::default(),
         };
@@ -364,22 +361,6 @@ impl PartitionManager {
         if let Err(error) = self.logs.checkpoint() {
             ottla_runtime::error!(%error, "cannot checkpoint recovery points");
         }
-        self.checkpoint_retention();
-    }
-
-    /// Save what retention remembers over a restart, if it has changed.
-    pub(super) fn checkpoint_retention(&self) {
-        let cluster = self.replicas.cluster();
-        let epoch = cluster
-            .broker(self.config.node_id())
-            .map_or(-1, |own| own.epoch());
-        drop(cluster);
-        self.checkpoint_retention_at(epoch);
-    }
-
-    /// Save what retention remembers over a restart, with the epoch that the clean shutdown marker is going to have.
-    pub fn checkpoint_retention_at(&self, broker_epoch: i64) {
-        self.grace.save(self, broker_epoch);
     }
 
     /// Remove deleted files whose `file.delete.delay.ms` has elapsed, and topics whose time in the trash is over.
@@ -551,6 +532,12 @@ impl PartitionManager {
         rules.remote = self.remote_rules((topic, image), &rules, &layers);
         let is_tiered = rules.tier().is_some();
         rules.retention.apply(&layers, is_tiered);
+        if own.iter().any(|(name, text)| is_grace_mode(name, text)) {
+            ottla_runtime::warn!(
+                topic,
+                "ottla.retention.mode=grace no longer exists and is read as kafka; set strict if expired records must stay hidden"
+            );
+        }
         let can_tier = rules.remote.is_some() && !rules.compact;
         rules.refusal = unsupported_configs::refusal(topic, own, can_tier);
         rules

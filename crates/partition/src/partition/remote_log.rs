@@ -122,10 +122,9 @@ impl Partition {
         }
     }
 
-    /// Find the first record of both tiers from offset `from` on with timestamp `at` or later. `None` if the topic is not tiered.
+    /// Find the first record of both tiers with timestamp `at` or later. `None` if the topic is not tiered.
     pub async fn search_tiers(
         &self,
-        from: Offset,
         at: Timestamp,
         below: Offset,
     ) -> Option<Result<Option<TimestampMatch>, ResponseError>> {
@@ -140,7 +139,7 @@ impl Partition {
         let search = move || {
             // The request may have timed out while this was queued.
             if !done.is_closed() {
-                drop(done.send(searching.offset_for_timestamp_from(id, &reader, from, at, below)));
+                drop(done.send(searching.offset_for_timestamp(id, &reader, at, below)));
             }
         };
         // If too many searches are waiting, this one is dropped, and times out at once.

@@ -63,8 +63,6 @@ pub(super) struct Replication {
     pub(super) refusals: Refusals,
     /// The log start offset that a leader has last told this follower.
     pub(super) leader_start: AtomicI64,
-    /// Whether this replica follows a broker of Apache Kafka.
-    pub(super) follows_kafka: AtomicBool,
     /// Whether a running reassignment adds this replica.
     pub(super) is_being_added: AtomicBool,
     /// Only for followers of compacted topics.

@@ -13,16 +13,10 @@ use ottla_storage::retention::{Expiry, LocalLog, RetainedLog};
 
 use crate::lock::order::Rank;
 use crate::partition::Partition;
-use crate::partition::retention_rules::RetentionMode;
-use crate::partition::topic_rules::TopicRules;
 
 mod check;
 pub(super) mod expired_records;
-pub(super) mod grace;
 mod uncommitted;
-
-#[doc(hidden)]
-pub use grace::Asker;
 
 /// Why DeleteRecords failed for a partition.
 #[derive(Debug, thiserror::Error)]
@@ -59,36 +53,6 @@ impl DeleteRecordsError {
 const HIGH_WATERMARK: Offset = Offset(-1);
 
 impl Partition {
-    /// The offset at which a new reader is to begin. That is the log start offset, except in the mode `grace`.
-    pub fn offer_earliest_offset(&self, now: Timestamp) -> Offset {
-        match self.has_grace() {
-            true => self.offer_with_grace(now),
-            false => self.reader().log_start_offset(),
-        }
-    }
-
-    /// Whether the topic has the deprecated mode `grace`.
-    pub(super) fn has_grace(&self) -> bool {
-        self.rules().retention.mode == RetentionMode::Grace
-    }
-
-    /// Note whether the leader that this replica follows from now on is a broker of Apache Kafka.
-    pub(super) fn set_follows_kafka(&self, follows_kafka: bool) {
-        (self.replication.follows_kafka).store(follows_kafka, Ordering::Relaxed);
-        if self.has_grace() {
-            self.update_inheritance();
-        }
-    }
-
-    /// The rules have replaced `old`.
-    pub(super) fn change_retention(&self, old: &TopicRules) {
-        if self.has_grace() {
-            self.update_inheritance();
-        } else if old.retention.mode == RetentionMode::Grace {
-            self.leave_grace();
-        }
-    }
-
     /// The log start offset of the leader, as far as this replica knows it.
     pub fn leader_start_offset(&self) -> Offset {
         match self.assignment().is_leader() {
@@ -107,9 +71,6 @@ impl Partition {
         // This comes first, so that it notices segments that leave for the tier after the next line.
         let records = LocalLog::new(reader, self.offsets().high_watermark, now);
         if self.is_remote(reader.log_start_offset()) {
-            if self.has_grace() && !self.assignment().is_leader() {
-                self.skip_check_with_grace();
-            }
             return Ok(());
         }
         let applied = self.apply_retention(&records, now);

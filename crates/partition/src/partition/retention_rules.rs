@@ -12,17 +12,14 @@ pub(super) enum RetentionMode {
     Kafka,
     /// Expired batches are deleted at once.
     Strict,
-    /// Deprecated: new readers skip expired batches. Their segments are deleted after a grace period.
-    Grace,
 }
 
 impl RetentionMode {
-    pub(super) fn of(layers: &Layers<'_>) -> Self {
+    fn from_configs(layers: &Layers<'_>) -> Self {
         let mode = topic_key(key_name!("ottla.retention.mode"))
             .and_then(|key| effective_text(key, layers));
         match mode.as_deref().map(str::trim) {
             Some("strict") => Self::Strict,
-            Some("grace") => Self::Grace,
             _ => Self::Kafka,
         }
     }
@@ -48,7 +45,7 @@ impl RetentionRules {
 
     /// Apply the configs of a topic.
     pub(super) fn apply(&mut self, layers: &Layers<'_>, is_tiered: bool) {
-        self.mode = RetentionMode::of(layers);
+        self.mode = RetentionMode::from_configs(layers);
         if is_tiered {
             let of_tier = broker_number(key_name!("remote.log.manager.task.interval.ms"), layers);
             self.check_interval_ms = self.check_interval_ms.max(of_tier);

@@ -10,7 +10,6 @@ use ottla_storage::Log;
 
 use crate::lock::order::Rank;
 use crate::metadata::image::PartitionRegistration;
-use crate::metadata::incarnation;
 use crate::partition::replica_context::ReplicaEvent;
 use crate::partition::{NotAppended, Partition, Uncommitted};
 
@@ -159,9 +158,6 @@ impl Partition {
     ) {
         let partition = Arc::clone(self);
         let followed = registration.filter(|_| new.role == Role::Follower);
-        let cluster = self.context().cluster();
-        let leader = followed.and_then(|known| cluster.broker(known.leader));
-        self.set_follows_kafka(leader.is_some_and(|leader| !incarnation::is_ottla(leader)));
         if let Some(known) = followed {
             if old != new {
                 self.context().send(ReplicaEvent::Follow {

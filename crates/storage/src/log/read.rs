@@ -51,8 +51,6 @@ pub struct LogReader {
     pub(super) segments: ArcSwap<SegmentSet>,
     pub(super) epochs: ArcSwap<LeaderEpochs>,
     pub(super) log_start: AtomicI64,
-    /// The records below this offset have expired, although they may still be in the log.
-    pub(super) expired_below: AtomicI64,
     /// The records below this offset are not in the segments, but in the remote tier. 0 unless the log is tiered.
     pub(super) remote_below: AtomicI64,
     pub(super) is_tiered: AtomicBool,
@@ -127,7 +125,6 @@ impl LogReader {
             segments: ArcSwap::from_pointee(segments),
             epochs: ArcSwap::from_pointee(epochs),
             log_start: AtomicI64::new(log_start.0),
-            expired_below: AtomicI64::new(0),
             remote_below: AtomicI64::new(0),
             is_tiered: AtomicBool::new(false),
             first_unstable: AtomicI64::new(-1),
@@ -167,10 +164,10 @@ impl LogReader {
         split::whole_segments(&lock(&self.splits), set)
     }
 
-    /// The offset at which new readers and searches by time begin. The records between the log start offset and this one
-    /// have expired, but can still be read.
-    pub fn earliest_offset(&self) -> Offset {
-        Offset(self.expired_below.load(Ordering::Acquire)).max(self.log_start_offset())
+    /// The base offsets of the first local segment and of the active one.
+    pub fn first_and_active_base(&self) -> (Offset, Offset) {
+        let set = self.segments.load();
+        (set.first().base(), set.active().base())
     }
 
     /// Log end offset: the offset of the next record.

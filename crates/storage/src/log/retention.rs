@@ -456,11 +456,6 @@ fn batch_before(segment: &Segment, file: &dyn File, position: u32) -> Result<u64
 }
 
 impl Log {
-    /// Let new readers begin at `offset`; see [`LogReader::earliest_offset`]. Nothing is deleted, so it may move back.
-    pub fn set_earliest_offset(&mut self, offset: Offset) {
-        (self.reader.expired_below).store(offset.min(self.end).0, Ordering::Release);
-    }
-
     /// Apply the result of [`LogReader::expired`]. Files are deleted only once the log start offset has been
     /// checkpointed; see `Log::discard_below`.
     pub fn expire(&mut self, expiry: &Expiry, now: Timestamp) -> Result<(), AppendError> {

@@ -29,15 +29,6 @@ impl RetentionCache {
         *self.lock() = None;
     }
 
-    /// The timestamp of the first batch of `segment`, if that is the cached one.
-    pub(super) fn first_timestamp_of(&self, segment: &Arc<Segment>) -> Option<Timestamp> {
-        let cached = self.lock();
-        let first = cached.as_ref().filter(|first| {
-            first.segment.as_ptr() == Arc::as_ptr(segment) && first.start == segment.base()
-        });
-        first?.timestamp
-    }
-
     pub(super) fn lock(&self) -> MutexGuard<'_, Option<FirstBatch>> {
         lock(&self.0)
     }

@@ -277,7 +277,6 @@ impl Log {
         self.active = active;
         self.end = end;
         self.disk.truncate_to(end);
-        self.reader.expired_below.fetch_min(end.0, Ordering::AcqRel);
         self.reserved = 0;
         self.truncate_splits();
         self.roll = self.fresh_roll_state(now);

@@ -43,24 +43,12 @@ impl Tier {
         at: Timestamp,
         below: Offset,
     ) -> Result<Option<TimestampMatch>, ReadError> {
-        self.offset_for_timestamp_from(partition, log, log.earliest_offset(), at, below)
-    }
-
-    /// As [`LogReader::offset_for_timestamp_from`], in both tiers. This waits for the store.
-    pub fn offset_for_timestamp_from(
-        &self,
-        partition: PartitionId,
-        log: &LogReader,
-        start: Offset,
-        at: Timestamp,
-        below: Offset,
-    ) -> Result<Option<TimestampMatch>, ReadError> {
-        let mut from = start;
+        let mut from = log.log_start_offset();
         loop {
             let (history, local_start) = (log.leader_epochs(), log.local_start_offset());
             from = from.max(log.log_start_offset());
             if from >= local_start {
-                let found = log.offset_for_timestamp_from(start, at, below)?;
+                let found = log.offset_for_timestamp(at, below)?;
                 match local_start == log.local_start_offset() {
                     true => return Ok(found),
                     false => continue,

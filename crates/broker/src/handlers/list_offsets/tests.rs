@@ -70,7 +70,7 @@ async fn the_searches_of_a_request_share_their_switches_of_threads() {
             .with_partitions(queries.collect())
     });
     let request = ListOffsetsRequest::default()
-        .with_replica_id(CONSUMER_REPLICA_ID.into())
+        .with_replica_id((-1).into())
         .with_topics(topics.into());
     let mut handled = pin!(call::<ListOffsets>(&broker, 7, &request));
     let mut polls = 0;

@@ -22,7 +22,6 @@ static FAILURES: Repeats = Repeats::new(1000);
 /// The search in one partition.
 pub(super) struct TimestampSearch {
     pub(super) partition: Arc<Partition>,
-    pub(super) from: Offset,
     pub(super) end: Offset,
     /// A time, or [`MAX_TIMESTAMP`].
     pub(super) timestamp: i64,
@@ -39,7 +38,7 @@ impl TimestampSearch {
             return None;
         }
         let at = Timestamp(self.timestamp);
-        let found = self.partition.search_tiers(self.from, at, self.end).await?;
+        let found = self.partition.search_tiers(at, self.end).await?;
         Some(found.and_then(|found| self.answer(found)))
     }
 
@@ -51,13 +50,13 @@ impl TimestampSearch {
                 reader.max_timestamp_offset_below(self.end)
             }
             MAX_TIMESTAMP => reader.max_timestamp_offset(self.end),
-            at => reader.offset_for_timestamp_from(self.from, Timestamp(at), self.end),
+            at => reader.offset_for_timestamp(Timestamp(at), self.end),
         };
         let found = found.map_err(|error| {
             if let Some(suppressed) = FAILURES.pass(now) {
                 tracing::warn!(partition = %partition.id, timestamp = self.timestamp, %error, suppressed, "offset lookup failed");
             }
-            partition.report_damage(self.from, &error);
+            partition.report_damage(reader.log_start_offset(), &error);
             error_code::of_read(&error)
         })?;
         self.answer(found)

@@ -12,14 +12,13 @@ use ottla_protocol::list_offsets_v0::{
 };
 use ottla_storage::error::ReadError;
 
-use super::{API, CONSUMER_REPLICA_ID, DEBUGGING_REPLICA_ID, EARLIEST, LATEST};
+use super::{API, DEBUGGING_REPLICA_ID, EARLIEST, LATEST};
 use crate::broker::Broker;
 use crate::computation::spawn;
 use crate::error_code;
 use crate::handlers::outcomes::{About, NO_MESSAGE, Outcomes, by_name};
 use crate::handlers::{Reply, RequestError};
 use crate::partition::Partition;
-use crate::partition::retention::Asker;
 use crate::partition::topic::Topic;
 use crate::request::RequestContext;
 use crate::response_budget::ResponseBudget;
@@ -35,7 +34,6 @@ pub(super) async fn respond(
     request: ListOffsetsRequestV0,
 ) -> Result<Reply, RequestError> {
     let now = broker.now();
-    let asker = super::asker(context, CONSUMER_REPLICA_ID);
     let is_debugging = request.replica_id.0 == DEBUGGING_REPLICA_ID;
     let mut budget = ResponseBudget::default();
     let mut topics = Vec::with_capacity(request.topics.len());
@@ -46,7 +44,7 @@ pub(super) async fn respond(
         let mut partitions = Vec::with_capacity(queries.partitions.len());
         for query in queries.partitions {
             let found = if may_describe {
-                find(broker, topic.as_deref(), &query, now, &asker, is_debugging).await
+                find(broker, topic.as_deref(), &query, now, is_debugging).await
             } else {
                 Err(ResponseError::TopicAuthorizationFailed)
             };
@@ -87,7 +85,6 @@ async fn find(
     topic: Option<&Topic>,
     query: &Query,
     now: Timestamp,
-    asker: &Asker<'_>,
     is_debugging: bool,
 ) -> Result<Vec<Offset>, ResponseError> {
     let at = query.timestamp;
@@ -114,9 +111,7 @@ async fn find(
         // The remote tier counts as one segment.
         offsets.push(start);
     }
-    if at.0 == EARLIEST && partition.hides_expired_from(asker) {
-        offsets = vec![partition.offer_earliest_offset(now)];
-    } else if at.0 == EARLIEST {
+    if at.0 == EARLIEST {
         offsets.drain(..offsets.len().saturating_sub(1));
     } else if (at.0 == LATEST || at >= now) && offsets.first() != Some(&end) {
         offsets.insert(0, end);

@@ -19,6 +19,7 @@ use crate::cli::topic::{TIMEOUT_MS, creatable_config, wait_for_partitions};
 use crate::client::record_counts::Tail;
 use crate::client::{Client, ClientError, PATIENCE, Retry, check, is_unknown, topic_name};
 use crate::clock::{Clock, SystemClock};
+use crate::config::topic::is_grace_mode;
 use crate::config::{mirror_topic, schema_validation};
 use crate::telemetry::log::rfc3339;
 
@@ -203,7 +204,14 @@ async fn create(
         .with_replication_factor(factor.map_or(-1, |factor| factor as i16))
         .with_configs(
             configs
-                .map(|(key, value)| creatable_config(key, value))
+                .map(|(key, value)| {
+                    let value = if is_grace_mode(key, value) {
+                        "kafka"
+                    } else {
+                        value
+                    };
+                    creatable_config(key, value)
+                })
                 .collect(),
         );
     let request = CreateTopicsRequest::default()

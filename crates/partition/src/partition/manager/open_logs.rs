@@ -252,7 +252,6 @@ impl PartitionManager {
             Arc::clone(&self.flusher),
             space,
         );
-        self.grace.restore(&partition);
         Arc::new(partition.with_context(Arc::clone(&self.replicas)))
     }
 

@@ -16,7 +16,6 @@ impl PartitionManager {
     /// Delete expired records in all partitions.
     pub fn apply_retention(&self) {
         self.expire_topics(&|_| true);
-        self.checkpoint_retention();
         let now = self.cluster_clock().deletion_time();
         if let Err(error) = self.logs().erase_side_files(now) {
             ottla_runtime::warn!(%error, "cannot delete the files that have copies of deleted records");

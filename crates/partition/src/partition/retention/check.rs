@@ -21,7 +21,6 @@ impl Check<'_> {
         match self.rules.retention.mode {
             RetentionMode::Kafka => self.delete_segments(limits),
             RetentionMode::Strict => self.delete_batches(limits),
-            RetentionMode::Grace => self.run_with_grace(limits),
         }
     }
 
@@ -51,7 +50,7 @@ impl Check<'_> {
     }
 
     /// Advance the log start offset. The active segment is rolled on request, or if all its records are deleted.
-    pub(super) fn delete_below(&self, start: Offset, roll: bool) -> Result<(), ExpireError> {
+    fn delete_below(&self, start: Offset, roll: bool) -> Result<(), ExpireError> {
         let reader = self.partition.reader();
         let end = reader.log_end_offset();
         let (_, active) = reader.first_and_active_base();

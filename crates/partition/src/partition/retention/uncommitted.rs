@@ -70,7 +70,7 @@ impl Partition {
         let lacks_space = self.space.load().is_full()
             || (self.replication.lock_leader().as_ref())
                 .is_some_and(|it| it.has_unwritable_follower());
-        if lacks_space && !self.has_grace() && !self.is_remote(self.reader().log_start_offset()) {
+        if lacks_space && !self.is_remote(self.reader().log_start_offset()) {
             let limits = self.rules().retention_limits();
             let start = LocalLog::new(self.reader(), end, now).first_segment(&limits)?;
             if !self.prepare_deletion(start) {

@@ -40,27 +40,16 @@ impl LogReader {
         at: Timestamp,
         below: Offset,
     ) -> Result<Option<TimestampMatch>, ReadError> {
-        self.offset_for_timestamp_from(self.earliest_offset(), at, below)
-    }
-
-    /// As [`Self::offset_for_timestamp`], but begins at offset `from` instead of the earliest offset.
-    pub fn offset_for_timestamp_from(
-        &self,
-        from: Offset,
-        at: Timestamp,
-        below: Offset,
-    ) -> Result<Option<TimestampMatch>, ReadError> {
-        self.retry_if_replaced(|set| self.first_at(set, from, at, below))
+        self.retry_if_replaced(|set| self.first_at(set, at, below))
     }
 
     fn first_at(
         &self,
         set: &SegmentSet,
-        from: Offset,
         at: Timestamp,
         below: Offset,
     ) -> Result<Option<TimestampMatch>, ReadError> {
-        let start = self.log_start_offset().max(from);
+        let start = self.log_start_offset();
         for segment in set.from(start) {
             if segment.base() >= below {
                 break;

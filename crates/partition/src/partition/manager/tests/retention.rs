@@ -1,19 +1,14 @@
 //! Retention on one broker, whose clock moves a second between two checks.
 
-use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_protocol::ids::Offset;
 use ottla_protocol::record::BatchBuilder;
 use ottla_protocol::testing::{Random, seeds};
-use ottla_storage::fs::{Source, write_atomically};
 
 use super::*;
-use crate::config::mirror_topic::SOURCE;
-use crate::metadata::incarnation;
-use crate::metadata::record::{PartitionChangeRecord, RegisterBrokerRecord};
-use crate::partition::{Isolation, Partition};
+use crate::partition::Partition;
 
 const SECOND: i64 = 1000;
 const RETENTION: i64 = 100 * SECOND;
-const GRACE: i64 = RETENTION / 10;
 const MODE: &str = "ottla.retention.mode";
 
 struct Node {
@@ -32,10 +27,6 @@ impl Node {
         let image = delta(&MetadataImage::default(), &records).image().clone();
         let clock = Arc::new(ManualClock::new(Timestamp(100 * RETENTION)));
         Self::start(Arc::new(CrashFs::default()), clock, image)
-    }
-
-    fn with_grace(configs: &[(&str, &str)]) -> Self {
-        Self::new(&[&[(MODE, "grace")], configs].concat())
     }
 
     fn start(fs: Arc<dyn Fs>, clock: Arc<ManualClock>, image: MetadataImage) -> Self {
@@ -65,9 +56,8 @@ impl Node {
         }
     }
 
-    /// Start again after a shutdown in this broker epoch. Only -1 is that of the retention checkpoint.
-    fn restart(self, epoch: i64) -> Self {
-        self.manager.logs().close(epoch).unwrap();
+    fn restart(self) -> Self {
+        self.manager.logs().close(-1).unwrap();
         drop(self.manager);
         Self::start(self.fs, self.clock, self.image)
     }
@@ -118,28 +108,16 @@ impl Node {
         (0..seconds).for_each(|_| self.check());
     }
 
+    fn start_offset(&self) -> i64 {
+        self.partition().reader().log_start_offset().0
+    }
+
     /// Write a record each second.
     fn trickle(&self, seconds: i64) {
         for _ in 0..seconds {
             self.write(0, 10);
             self.check();
         }
-    }
-
-    fn ask(&self) -> Offset {
-        self.partition().offer_earliest_offset(self.clock.now())
-    }
-
-    /// The log start offset and the earliest offset.
-    fn offsets(&self) -> (i64, i64) {
-        let reader = self.partition().shared_reader();
-        (reader.log_start_offset().0, reader.earliest_offset().0)
-    }
-
-    fn can_read(&self, offset: Offset) -> bool {
-        (self.partition())
-            .read(offset, Isolation::ReadUncommitted, 1, true, Source::Disk)
-            .is_ok()
     }
 }
 
@@ -180,7 +158,7 @@ fn the_default_rolls_and_deletes_as_apache_kafka_does() {
                     )];
                     node.manager.delete_records(&trim).remove(0).unwrap();
                 }
-                3 => node = node.restart(-1),
+                3 => node = node.restart(),
                 4..8 => node.clock.advance(Duration::from_secs(random.below(40))),
                 8..17 => {
                     let age = [0, 0, 3 * RETENTION, 50 * SECOND, -30 * SECOND][random.index(5)];
@@ -222,17 +200,11 @@ fn the_default_rolls_and_deletes_as_apache_kafka_does() {
             }
             let active = node.partition().reader().first_and_active_base().1.0;
             assert_eq!(
-                (node.offsets(), node.ask().0, active),
-                (
-                    (start, start),
-                    start,
-                    segments.last().map_or(end, |it| it.base)
-                ),
+                (node.start_offset(), active),
+                (start, segments.last().map_or(end, |it| it.base)),
                 "seed {seed}, step {step}"
             );
         }
-        let file = Path::new("/data/ottla.retention-checkpoint");
-        assert_eq!(node.fs.stat(file).unwrap(), None);
     }
 }
 
@@ -242,7 +214,7 @@ fn the_cleaner_deletes_expired_segments_of_compacted_topics_only() {
         let node = Node::new(&[("cleanup.policy", policy)]);
         node.write(2 * RETENTION, 10);
         node.manager.apply_retention_to_compacted();
-        assert_eq!(node.offsets(), (start, start), "{policy}");
+        assert_eq!(node.start_offset(), start, "{policy}");
     }
 }
 
@@ -264,294 +236,33 @@ fn expired_records_go_within_the_time_that_was_told() {
             false => (told.if_idle_ms, Node::idle),
         };
         wait(&node, ms / SECOND - 1);
-        assert_eq!(node.offsets(), (0, 0));
+        assert_eq!(node.start_offset(), 0);
         wait(&node, 1);
-        assert!(node.offsets().0 > 20);
+        assert!(node.start_offset() > 20);
     }
 }
 
 #[test]
-fn records_that_grace_has_hidden_are_seen_at_once_in_another_mode() {
-    for restarts in [false, true] {
-        let mut node = Node::with_grace(&[]);
-        node.trickle(105);
-        assert_eq!(node.offsets(), (0, 5));
-        if restarts {
-            // As after an upgrade, the checkpoint is from a time when the topic had this mode.
-            let kafka = config(ConfigResource::topic("t"), MODE, "kafka");
-            node.image = delta(&node.image, &[kafka]).image().clone();
-            node = node.restart(-1);
-        } else {
-            node.set(MODE, None);
-        }
-        assert_eq!((node.offsets(), node.ask()), ((0, 0), Offset(0)));
-        node.check();
-        assert_eq!(node.offsets(), (0, 0));
-    }
+fn a_stored_grace_mode_is_read_as_kafka_whatever_the_default_is() {
+    let mut node = Node::new(&[(MODE, "grace")]);
+    node.publish(&[config(ConfigResource::all_brokers(), MODE, "strict")]);
+    node.trickle(150);
+    assert_eq!(node.start_offset(), 0);
+    node.idle(100);
+    assert_eq!(node.start_offset(), 150);
 }
 
 #[test]
-fn an_earliest_offset_is_exact_and_stays_readable_and_its_bytes_go_soon() {
-    for seed in seeds(6) {
-        let mut random = Random(seed);
-        let is_compacted = seed % 3 == 2;
-        let mut node = Node::with_grace(&[(
-            "cleanup.policy",
-            if is_compacted {
-                "compact,delete"
-            } else {
-                "delete"
-            },
-        )]);
-        let (mut written, mut told, mut is_busy) = (Vec::new(), Vec::new(), true);
-        for _ in 0..400 {
-            is_busy ^= random.chance(1);
-            if is_busy && random.chance(70) {
-                written.push(node.clock.now().0);
-                node.write(0, 10);
-            }
-            node.check();
-            if random.chance(5) {
-                node = node.restart(-1);
-            }
-            let now = node.clock.now().0;
-            let first_within = |ms: i64| written.partition_point(|at| now - at > ms) as i64;
-            let earliest = node.ask();
-            assert_eq!(earliest.0, first_within(RETENTION), "seed {seed}");
-            let reader = node.partition().shared_reader();
-            let found = reader
-                .offset_for_timestamp(Timestamp(0), Offset(i64::MAX))
-                .unwrap();
-            assert_eq!(
-                found.map_or(reader.log_end_offset(), |it| it.offset),
-                earliest,
-                "seed {seed}"
-            );
-            // The same answer is given until the next check.
-            told.push((now + SECOND, earliest));
-            told.retain(|(at, _)| now - at <= GRACE);
-            assert!(node.can_read(told[0].1), "seed {seed}");
-            let stored = if is_compacted {
-                reader.log_start_offset()
-            } else {
-                reader.first_and_active_base().0
-            };
-            assert!(
-                stored.0 >= first_within(RETENTION + RETENTION / 10 + GRACE + 3 * SECOND),
-                "seed {seed}"
-            );
-        }
-    }
-}
-
-#[test]
-fn records_that_arrive_expired_stay_only_if_a_reader_was_sent_to_them() {
-    let node = Node::with_grace(&[]);
-    node.write(5 * RETENTION, 10);
-    node.check();
-    assert_eq!(node.offsets(), (1, 1));
-    node.write(5 * RETENTION, 10);
-    assert_eq!(node.ask(), Offset(1));
-    node.idle(5);
-    let node = node.restart(-1);
-    node.idle(5);
-    assert_eq!(node.offsets(), (1, 2));
-    node.check();
-    assert_eq!(
-        (node.offsets(), node.partition().reader().size()),
-        ((2, 2), 0)
-    );
-}
-
-#[test]
-fn an_answer_outlives_a_restart_before_the_next_check() {
-    let node = Node::with_grace(&[]);
-    node.write(5 * RETENTION, 10);
-    assert_eq!(node.ask(), Offset(0));
-    node.manager.checkpoint();
-    let node = node.restart(-1);
-    node.idle(5);
-    assert_eq!(node.offsets(), (0, 1));
-}
-
-#[test]
-fn adding_the_policy_delete_is_no_purge() {
-    let mut node = Node::with_grace(&[("cleanup.policy", "compact")]);
-    node.write(5 * RETENTION, 10);
-    node.check();
-    assert_eq!(node.ask(), Offset(0));
-    node.set("cleanup.policy", Some("compact,delete"));
-    node.check();
-    assert_eq!(node.offsets(), (0, 1));
-}
-
-#[test]
-fn the_other_modes_delete_each_batch_or_whole_segments() {
+fn the_modes_delete_each_batch_or_whole_segments() {
     for (mode, start) in [("strict", 50), ("kafka", 0)] {
         let node = Node::new(&[(MODE, mode)]);
         node.trickle(150);
-        assert_eq!(
-            (node.offsets(), node.ask().0),
-            ((start, start), start),
-            "{mode}"
-        );
+        assert_eq!(node.start_offset(), start, "{mode}");
         node.idle(100);
         assert_eq!(
-            (node.offsets(), node.partition().reader().size()),
-            ((150, 150), 0),
+            (node.start_offset(), node.partition().reader().size()),
+            (150, 0),
             "{mode}"
         );
-    }
-}
-
-#[test]
-fn retention_by_size_deletes_what_kafka_deletes() {
-    // The slow start gives the log small segments.
-    for slow_seconds in [0, 30] {
-        let [ours, kafka] = ["grace", "kafka"].map(|mode| {
-            let node = Node::new(&[
-                (MODE, mode),
-                ("retention.bytes", "500000"),
-                ("segment.bytes", "1048576"),
-            ]);
-            node.trickle(slow_seconds);
-            let starts = (0..40).map(|_| {
-                node.write(0, 100_000);
-                node.ask();
-                node.check();
-                node.offsets()
-            });
-            starts.collect::<Vec<_>>()
-        });
-        assert_eq!(ours, kafka);
-        assert_eq!(ours.last().unwrap().0, slow_seconds + 30);
-    }
-}
-
-#[test]
-fn a_lowered_retention_purges_at_once_also_over_a_restart() {
-    for restarts in [false, true] {
-        let mut node = Node::with_grace(&[]);
-        node.trickle(8);
-        node.set("retention.ms", Some("2000"));
-        if restarts {
-            node = node.restart(-1);
-        }
-        assert_eq!(node.ask(), Offset(0));
-        node.check();
-        assert_eq!(node.offsets(), (7, 7));
-        node.check();
-        assert_eq!(node.offsets(), (8, 8));
-    }
-}
-
-#[test]
-fn purged_records_do_not_return_but_a_longer_retention_saves_expired_ones() {
-    let mut node = Node::with_grace(&[]);
-    node.trickle(105);
-    assert_eq!(node.offsets(), (0, 5));
-    node.set("retention.ms", Some("-1"));
-    node.check();
-    assert_eq!(node.offsets(), (0, 0));
-    node.set("retention.ms", Some("20000"));
-    node.check();
-    node.trickle(18);
-    assert!(matches!(node.offsets(), (..105, 105)));
-    node.set("retention.ms", Some("-1"));
-    node.check();
-    assert_eq!(node.offsets(), (105, 105));
-}
-
-#[test]
-fn a_slightly_lower_retention_keeps_what_a_reader_was_told() {
-    let mut node = Node::with_grace(&[]);
-    node.trickle(105);
-    let told = node.ask();
-    node.set("retention.ms", Some("50000"));
-    node.trickle(5);
-    assert!(node.can_read(told));
-    node.check();
-    assert!(!node.can_read(told));
-}
-
-/// Broker 2 leads the partition for one check.
-fn follow(node: &mut Node, incarnation_id: Uuid) {
-    let broker_id = BrokerId(2);
-    node.publish(&[RegisterBrokerRecord {
-        broker_id,
-        incarnation_id,
-        ..Default::default()
-    }
-    .into()]);
-    for leader in [broker_id, BrokerId(1)] {
-        let change = PartitionChangeRecord {
-            topic_id: node.partition().topic_id,
-            partition_id: PartitionIndex(0),
-            leader,
-            isr: Some(vec![leader]),
-            replicas: Some(vec![BrokerId(1), broker_id]),
-            ..Default::default()
-        };
-        node.publish(&[change.into()]);
-        node.manager.apply_retention();
-    }
-    assert!(node.partition().leader_epoch() > LeaderEpoch(0));
-}
-
-#[test]
-fn a_new_leader_keeps_what_the_old_one_may_have_told() {
-    let mut node = Node::with_grace(&[]);
-    node.write(5 * RETENTION, 10);
-    follow(&mut node, incarnation::new_id());
-    node.idle(10);
-    assert_eq!(node.offsets(), (0, 1));
-    node.check();
-    assert_eq!(node.offsets(), (1, 1));
-}
-
-#[test]
-fn inherited_records_expire_with_the_segment_that_kafka_would_have_written() {
-    for way in [
-        "new directory",
-        "returning directory",
-        "mirror",
-        "cluster",
-        "cluster of Ottla",
-        "directory of Ottla",
-    ] {
-        let mut node = Node::with_grace(&[("segment.ms", "500000")]);
-        if way == "returning directory" {
-            node.check();
-        } else if way == "new directory" {
-            for file in [
-                "/data/cleaner-offset-checkpoint",
-                "/data/replication-offset-checkpoint",
-            ] {
-                write_atomically(&*node.fs, Path::new(file), b"").unwrap();
-            }
-        }
-        node.write(3 * RETENTION, 10);
-        node.write(0, 10);
-        match way {
-            "mirror" => {
-                node.set(SOURCE, Some("old"));
-                node.manager.apply_retention();
-                node.set(SOURCE, None);
-            }
-            "cluster" => follow(&mut node, Uuid::from_u128(7)),
-            "cluster of Ottla" => follow(&mut node, incarnation::new_id()),
-            _ => node = node.restart(9),
-        }
-        node.trickle(50);
-        if way.ends_with("of Ottla") {
-            assert_eq!(node.offsets().1, 1);
-            continue;
-        }
-        node = node.restart(-1);
-        // The segment is rolled 200 s after the takeover, and has expired 100 s later.
-        node.trickle(250);
-        assert_eq!(node.offsets(), (0, 0), "{way}");
-        node.trickle(15);
-        assert_eq!(node.offsets(), (203, 217), "{way}");
     }
 }
