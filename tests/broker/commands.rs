@@ -573,8 +573,8 @@ async fn mistakes_of_operators_are_named() {
         ("ottla cluster drain 1 --execute", 1, "0 brokers remain"),
         ("ottla cluster drain 7", 1, "broker 7 is not running"),
         ("ottla cluster unregister 1", 1, "has 1 replicas"),
-        ("ottla cluster retire 1 --execute", 1, "the only one"),
-        ("ottla cluster retire 7", 1, "there is no node 7"),
+        ("ottla cluster decommission 1 --execute", 1, "the only one"),
+        ("ottla cluster decommission 7", 1, "there is no node 7"),
         ("ottla cluster replicate -r 2", 1, "the cluster has 1"),
         (
             "ottla cluster replicate --min-insync-replicas 2",

@@ -83,7 +83,7 @@ fn the_partitions_of_an_unmounted_disk_wait_for_it() {
         assert!(status.contains(&format!("{} (id ", second.display())));
         node.ask(&format!("topic create {topic}"), "").unwrap();
         write(&node, topic, 0, "b");
-        let preview = node.ask("cluster give-up-disk 1", "").unwrap();
+        let preview = node.ask("cluster abandon-log-dir 1", "").unwrap();
         assert!(preview.contains("loses all its records"), "{preview}");
         assert!(names(&second, "t-").is_empty() && names(&second, "new").is_empty());
         node.kill();
@@ -117,7 +117,7 @@ fn a_disk_that_returns_after_it_was_given_up_is_kept_and_listed() {
     assert!(refused.contains("could lack partitions"), "{refused}");
     node.start();
     status_says(&node, false, "is missing");
-    node.ask("cluster give-up-disk 1 --execute", "").unwrap();
+    node.ask("cluster abandon-log-dir 1 --execute", "").unwrap();
     write(&node, "t", partition, "b");
     status_says(&node, true, "healthy");
 
@@ -142,7 +142,7 @@ fn a_disk_that_hides_newer_records_is_not_served() {
     let second = beside(&node, "second");
     restart_with_exchanged(&mut node, &second);
     status_says(&node, false, "is missing");
-    node.ask("cluster give-up-disk 1 --execute", "").unwrap();
+    node.ask("cluster abandon-log-dir 1 --execute", "").unwrap();
     write(&node, "t", partition, "b");
 
     // The disk is mounted while the broker runs.
@@ -151,7 +151,7 @@ fn a_disk_that_hides_newer_records_is_not_served() {
     node.kill();
     node.start();
     status_says(&node, false, "hidden under the mount point");
-    let preview = node.ask("cluster give-up-disk 1", "").unwrap();
+    let preview = node.ask("cluster abandon-log-dir 1", "").unwrap();
     assert!(preview.contains("older log"), "{preview}");
 
     node.stop();
@@ -191,7 +191,7 @@ fn in_a_cluster_only_the_last_good_copy_is_waited_for() {
         is_copied.then_some(()).ok_or(status)
     });
     assert!(names(&dir, "alone").is_empty());
-    let line = "cluster give-up-disk 3 --execute";
+    let line = "cluster abandon-log-dir 3 --execute";
     nodes[0].ask(line, "").unwrap();
     write(&nodes[0], "alone", partition, "b");
     has(&nodes[0], "alone", partition, "b\n");

@@ -103,13 +103,13 @@ def the_last_chart_is_upgraded(release: Release) -> None:
 
 def retire(release: Release, broker: int) -> None:
     """The command empties the broker, and then waits in vain for its stop."""
-    done = release.attempt("exec", "kafka-1", "--", "ottla", "cluster", "retire", str(broker), "--execute")
+    done = release.attempt("exec", "kafka-1", "--", "ottla", "cluster", "decommission", str(broker), "--execute")
     assert f"broker {broker} is empty, but still running" in done.stderr, done
 
 
 @case
 def three_nodes_grow_to_five_and_shrink(release: Release) -> None:
-    """With TLS, users and ACLs, while a client outside writes. Before `retire`, neither an upgrade nor a rollback removes a broker."""
+    """With TLS, users and ACLs, while a client outside writes. Before `decommission`, neither an upgrade nor a rollback removes a broker."""
     def with_brokers(count: int) -> Tree:
         return {"nodes": 3, "extraBrokers": count - 3, "tls": {"existingSecret": "certificate"}, "auth": AUTH, "acls": [ALICE],
                 "topics": [{"name": "orders", "partitions": 10}], "external": {"addresses": OUTSIDE[:count], "type": "NodePort"},
@@ -140,7 +140,7 @@ def three_nodes_grow_to_five_and_shrink(release: Release) -> None:
         release.apply(with_brokers(3))
         wait_until(lambda: len(release.pods()) == 3, "two pods are gone", PATIENCE_S, pause_s=1)
         for broker in (4, 5):
-            release.execute("kafka-1", "ottla", "cluster", "retire", str(broker), "--execute")
+            release.execute("kafka-1", "ottla", "cluster", "decommission", str(broker), "--execute")
     assert [(broker["broker"], broker["replicas"]) for broker in status(release)["brokers"]] == [(1, 10), (2, 10), (3, 10)]
     alice.check_records("orders")
 
@@ -166,7 +166,7 @@ def synchronize(release: Release, values: Tree) -> str:
 
 @case
 def a_shrink_under_helm_template(release: Release) -> None:
-    """The hook lets the install pass, and other changes also while the cluster is down. A shrink passes only after `retire`."""
+    """The hook lets the install pass, and other changes also while the cluster is down. A shrink passes only after `decommission`."""
     four, checked = {"nodes": 3, "extraBrokers": 1}, {"nodes": 3, "upgrade": {"shrinkImage": DROP_IN}}
     assert not synchronize(release, four)
     release.wait_until_healthy("kafka-4")

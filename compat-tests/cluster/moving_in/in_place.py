@@ -180,7 +180,7 @@ def one_stop(release: str, is_dynamic: bool, context: Context) -> None:
 
 
 def roll_back_by_image(site: Site) -> None:
-    """Starts Apache Kafka without `hand-back`, as the scripts of Strimzi and Bitnami do. It refuses, and the command still works."""
+    """Starts Apache Kafka without `ottla metadata rollback`, as the scripts of Strimzi and Bitnami do. It refuses, and the command still works."""
     [hand_back] = lines_of("rollback-after-a-cutover")
     for machine in site.machines:
         (machine.data / "__cluster_metadata-0/quorum-state").unlink(missing_ok=True)
@@ -196,7 +196,7 @@ def roll_back_by_image(site: Site) -> None:
 
 @SUITE.case
 def second_migration(context: Context) -> None:
-    """Three nodes with both roles roll back to Apache Kafka 3.9, which insists on `hand-back`, and migrate again with what it has added.
+    """Three nodes with both roles roll back to Apache Kafka 3.9, which insists on `ottla metadata rollback`, and migrate again with what it has added.
     Ottla has refused what that release cannot read."""
     serve, _status = lines_of("offline-cutover")
     site = Site(context, "3.9", has_both_roles=True)

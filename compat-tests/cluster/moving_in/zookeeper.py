@@ -32,7 +32,7 @@ def exchange(context: Context) -> None:
 
 @SUITE.case
 def one_stop(context: Context) -> None:
-    """Ottla replaces all nodes three times. The second rollback first tries to do without `hand-back`."""
+    """Ottla replaces all nodes three times. The second rollback first tries to do without `ottla metadata rollback`."""
     serve, _status = lines_of("offline-cutover")
     [hand_back] = lines_of("rollback-after-a-cutover")
     site = Migrated(context)

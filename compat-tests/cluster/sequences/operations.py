@@ -117,7 +117,7 @@ class Operations:
             self.insist_on(f"cluster unregister {number}")
         else:
             self.forget_moves()
-            self.command(f"cluster retire {number} --execute")
+            self.command(f"cluster decommission {number} --execute")
         self.nodes.brokers.remove(number)
         del self.nodes.nodes[number]
 

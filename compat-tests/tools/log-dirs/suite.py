@@ -152,7 +152,7 @@ def loses_the_old_disk(context):
     shutil.rmtree(site.source)
     site.broker.start()
     if isinstance(site.broker, Ottla):
-        tools.run([site.broker.binary, "cluster", "give-up-disk", "1", "--execute", "-b", site.broker.bootstrap], "giving up the disk")
+        tools.run([site.broker.binary, "cluster", "abandon-log-dir", "1", "--execute", "-b", site.broker.bootstrap], "giving up the disk")
     site.wait_until_served()
     assert site.has_moved(), site.places()
     with wire.Connection(site.broker.bootstrap) as connection:

@@ -252,7 +252,7 @@ def fourth_broker_in_and_first_out(context: Context) -> None:
     assert "is not running: start it" in operator.run("cluster rebalance --execute", code=1)
     for topic in ("orders", "small"):
         operator.run(f"topic alter {topic} --replication-factor 2")
-    assert "retired node 4" in operator.run("cluster retire 4 --execute")
+    assert "decommissioned node 4" in operator.run("cluster decommission 4 --execute")
     wait_for_health([2, 3])
     operator.run("topic create single --partitions 2 --replication-factor 1")
     operator.run("cluster replicate --execute")

@@ -24,7 +24,7 @@ mod serve;
 /// Parses the command line and runs the command.
 pub fn run() -> ExitCode {
     crate::version::set_revision(option_env!("OTTLA_REVISION"));
-    ottla_cli::cli::run_with(run_on_node, |config| Some(dry_run::run(config))).into()
+    ottla_cli::cli::run(run_on_node, |config| Some(dry_run::run(config))).into()
 }
 
 fn run_on_node(command: NodeCommand) -> Exit {

@@ -314,7 +314,7 @@ fn apis_of(broker: &Broker) -> &'static [Api] {
 /// Look up the API of a request among those that `broker` serves, and check that it supports the request's version.
 ///
 /// ApiVersions is returned for unsupported versions as well, because its handler responds to them.
-pub(crate) fn find_for(
+pub(crate) fn find(
     broker: &Broker,
     prefix: RequestPrefix,
 ) -> Result<&'static Api, RequestError> {
@@ -322,12 +322,6 @@ pub(crate) fn find_for(
         Err(RequestError::UnknownApi(_)) => find_in(own_apis_of(broker), prefix),
         found => found,
     }
-}
-
-/// Look up the API of a client's request and check that it supports the request's version.
-#[deprecated(note = "it knows only the APIs of a broker, not those of a controller")]
-pub fn find(prefix: RequestPrefix) -> Result<&'static Api, RequestError> {
-    find_in(APIS, prefix)
 }
 
 fn find_in(apis: &'static [Api], prefix: RequestPrefix) -> Result<&'static Api, RequestError> {

@@ -234,9 +234,8 @@ impl RunningBroker {
         let registry = listeners::bind_registry(opening.config).await?;
         let registry_url = registry.as_ref().map(BoundRegistry::url);
         let recovered = Box::pin(startup::recover(opening, &addresses, voter));
-        let mut recovered = explaining_wait(opening, &mut listeners, recovered).await?;
+        let recovered = explaining_wait(opening, &mut listeners, recovered).await?;
         let (client, calls) = ControllerClient::new();
-        let client = recovered.source.forwarding_groups(client);
         let (broker, other_brokers) = startup::assemble(opening, &recovered, client)?;
         let Recovered {
             source,

@@ -35,7 +35,6 @@ mod json;
 pub mod load;
 mod log;
 mod log_dirs;
-mod man;
 mod metadata;
 mod mirror;
 pub mod node_command;
@@ -188,7 +187,7 @@ enum MetadataCommand {
     Export(ExportArgs),
     /// Roll a stopped node's directories back to Apache Kafka, whose controllers then run in place of the voters. Run
     /// this on every node in the cluster
-    #[command(name = "rollback", visible_alias = "hand-back")]
+    #[command(name = "rollback")]
     HandBack(ConfigArgs),
     /// Import metadata from Apache Kafka controllers and start a new quorum with it on this node. Stop the controllers
     /// and this node first
@@ -198,14 +197,8 @@ enum MetadataCommand {
     Standalone(ConfigArgs),
 }
 
-/// Parses the command line and runs the command.
-#[deprecated(note = "use `run_with`, with which the check of a migration can try a start")]
-pub fn run(on_node: RunOnNode) -> Exit {
-    run_with(on_node, |_| None)
-}
-
 /// Parses the command line and runs the command. The arguments have the code of the server.
-pub fn run_with(on_node: RunOnNode, dry_run: DryRun) -> Exit {
+pub fn run(on_node: RunOnNode, dry_run: DryRun) -> Exit {
     let words: Vec<_> = std::env::args_os().collect();
     stand_in::run(&words).unwrap_or_else(|| execute(habits::parse(&words), on_node, dry_run))
 }
@@ -270,7 +263,7 @@ fn execute(cli: Cli, on_node: RunOnNode, dry_run: DryRun) -> Exit {
         Command::Certificates(args) => certificates::run(&args),
         Command::Healthcheck { config, wait } => healthcheck::run(&config, wait),
         Command::Completions { shell } => print(&completions(shell)),
-        Command::Man { dir } => match man::write_pages(Cli::command(), &dir) {
+        Command::Man { dir } => match clap_mangen::generate_to(Cli::command(), &dir) {
             Ok(()) => Exit::Success,
             Err(error) => exit::fail(
                 Exit::Failure,

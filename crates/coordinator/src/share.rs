@@ -22,11 +22,5 @@ pub mod share_session;
 mod stuck_groups;
 pub mod waiting;
 
-/// The former path of [`share_partition_handle`].
-#[deprecated(note = "use `share_partition_handle`")]
-pub mod shared_partition {
-    pub use super::share_partition_handle::SharePartitionHandle as SharedPartition;
-}
-
 #[cfg(test)]
 mod tests;

@@ -78,4 +78,4 @@ pub use state_machine::{Founded, Origin, SnapshotWriter, StateMachine};
 pub use status::{Mandate, MemberStatus, Phase, State, Status};
 pub use store::{DIR_NAME, StoreError};
 pub use transport::{CallError, ConnectError, Lane, Transport};
-pub use voter::{StartError, start, start_with};
+pub use voter::{StartError, start};

@@ -63,20 +63,8 @@ pub enum StartError {
 /// [`Quorum::watch`] tells how the voter gets on.
 ///
 /// The voter uses the timers and the blocking threads of the runtime. If these are busy for long, it loses elections.
-pub fn start(
-    settings: Settings,
-    fs: Arc<dyn Fs>,
-    machine: Box<dyn StateMachine>,
-    transport: Arc<dyn Transport>,
-    runtime: &Handle,
-) -> Result<Arc<dyn Quorum>, StartError> {
-    let elections = Elections::AfterTimeout;
-    start_with(settings, elections, fs, machine, transport, runtime)
-}
-
-/// As [`start`], with a choice of when a leader that is gone is replaced.
 #[inline(never)]
-pub fn start_with(
+pub fn start(
     settings: Settings,
     elections: Elections,
     fs: Arc<dyn Fs>,

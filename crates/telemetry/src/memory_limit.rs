@@ -59,14 +59,9 @@ pub struct LimitReached {
 }
 
 impl MemoryLimit {
-    /// A limit of `max` bytes for `what`, a plural, which is configured by `key`.
-    pub fn new(what: &'static str, key: &'static str, max: i64) -> Arc<Self> {
-        Self::within(None, what, key, max)
-    }
-
-    /// As [`Self::new`], and within the budget of the node if it has one. The reservations count towards that budget.
-    #[doc(hidden)]
-    pub fn within(
+    /// A limit of `max` bytes for `what`, a plural, which is configured by `key`. The reservations also count towards
+    /// the budget of the node, if it has one.
+    pub fn new(
         share: Option<BudgetShare>,
         what: &'static str,
         key: &'static str,
@@ -271,7 +266,7 @@ mod tests {
 
     #[test]
     fn the_last_quarter_is_for_existing_entries() {
-        let limit = MemoryLimit::new("things", "things.bytes", 100);
+        let limit = MemoryLimit::new(None, "things", "things.bytes", 100);
         let (mut a, mut b) = (limit.reservation(), limit.reservation());
         assert_eq!(a.grow(75, Claimant::New, "a"), Ok(()));
         let refused = b.grow(1, Claimant::New, "b").unwrap_err();
@@ -289,7 +284,7 @@ mod tests {
 
     #[test]
     fn what_exists_is_counted_beyond_the_limit() {
-        let limit = MemoryLimit::new("things", "things.bytes", 100);
+        let limit = MemoryLimit::new(None, "things", "things.bytes", 100);
         let mut loaded = limit.reservation();
         loaded.set(500);
         assert_eq!(loaded.grow(0, Claimant::New, "a"), Ok(()));
@@ -302,7 +297,7 @@ mod tests {
     fn kinds_within_a_budget_take_room_from_each_other() {
         let config = BrokerConfig::with_overrides([("ottla.memory.bytes", "1GiB")]).unwrap();
         let [mut members, mut offsets] = [StateKind::GroupMembers, StateKind::GroupOffsets]
-            .map(|kind| MemoryLimit::within(config.budget_share(kind), "things", "key", i64::MAX))
+            .map(|kind| MemoryLimit::new(config.budget_share(kind), "things", "key", i64::MAX))
             .map(|limit| limit.reservation());
         assert_eq!(members.grow(600 << 20, Claimant::New, "a"), Ok(()));
         let refused = offsets.grow(170 << 20, Claimant::New, "b").unwrap_err();

@@ -88,15 +88,10 @@ impl dyn Store + '_ {
 }
 
 /// The store at `location`. It does no I/O before its first use. Its threads call `prepare_thread` first.
-pub fn open(location: &Location, prepare_thread: fn()) -> Arc<dyn Store> {
-    open_with(location, &S3Options::default(), prepare_thread)
-}
-
-/// As [`open`], with further settings for a bucket.
-pub fn open_with(location: &Location, options: &S3Options, prepare_thread: fn()) -> Arc<dyn Store> {
+pub fn open(location: &Location, options: &S3Options, prepare_thread: fn()) -> Arc<dyn Store> {
     match location {
         Location::Directory(root) => Arc::new(directory::Directory::new(root)),
-        Location::S3(settings) => Arc::new(s3::S3::with_options(
+        Location::S3(settings) => Arc::new(s3::S3::new(
             settings.clone(),
             options.clone(),
             prepare_thread,

@@ -1,4 +1,4 @@
-//! Voters take the directories of Apache Kafka's controllers over, and hand them back. Here a hand-back stands in for
+//! Voters take the directories of Apache Kafka's controllers over, and hand them back. Here a rollback stands in for
 //! Kafka; the suite `moving-in` of `compat-tests` has the real one.
 
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ const IMPORT: &str = "ottla.metadata.import.enable=true";
 
 fn hand_back(nodes: &[Node]) {
     for node in nodes {
-        let printed = node.offline("metadata hand-back").unwrap();
+        let printed = node.offline("metadata rollback").unwrap();
         assert!(printed.contains("is ready for Apache Kafka"), "{printed}");
         assert!(is_kafkas(node));
     }
@@ -171,7 +171,7 @@ fn a_voter_of_a_dynamic_quorum_is_told_the_list_of_voters() {
     let list = voter_list(&nodes);
     let servers = Vec::from_iter(nodes.iter().map(|it| it.controller.clone())).join(",");
     nodes[1].set(&format!("controller.quorum.bootstrap.servers={servers}"));
-    nodes[1].offline("metadata hand-back").unwrap();
+    nodes[1].offline("metadata rollback").unwrap();
     nodes[1].set("controller.quorum.voters=");
     nodes[1].start();
     assert_eq!(nodes[1].ended(), Some(78));
@@ -183,7 +183,7 @@ fn delete_quorum_state(node: &Node) {
     fs::remove_file(node.metadata_dir().join("quorum-state")).unwrap();
 }
 
-/// Three stopped nodes after a rollback without `hand-back`: their metadata logs have the topic `later`, and their Raft
+/// Three stopped nodes after a rollback without `ottla metadata rollback`: their metadata logs have the topic `later`, and their Raft
 /// files are from before it.
 fn with_stale_raft_files() -> Vec<Node> {
     let mut nodes = cluster();

@@ -1,4 +1,4 @@
-//! `ottla cluster replicate` and `retire` on nodes with both roles.
+//! `ottla cluster replicate` and `decommission` on nodes with both roles.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -122,16 +122,16 @@ fn the_leader_retires_itself_and_a_dead_voter_is_retired_but_never_one_that_is_n
     eventually(|| broker.ask("topic create spread -p 10 -r 2", ""));
     let mut leader = nodes.remove(has_voters(&broker, &[1, 2, 3, 4]));
     let values: Vec<_> = (0..20).map(|number| number.to_string()).collect();
-    let retire = |node: &Node| format!("cluster retire {} --execute", node.id);
+    let retire = |node: &Node| format!("cluster decommission {} --execute", node.id);
     std::thread::scope(|scope| {
         scope.spawn(|| values.iter().for_each(|value| write(&broker, value)));
         let printed = leader.ask(&retire(&leader), "").unwrap();
-        assert!(printed.ends_with(&format!("retired node {}\n", leader.id)));
+        assert!(printed.ends_with(&format!("decommissioned node {}\n", leader.id)));
     });
     assert_eq!(leader.ended(), Some(0));
     has_voters(&broker, &Vec::from_iter(nodes.iter().map(|node| node.id)));
     healthy(&broker);
-    prints(&broker, &retire(&leader), "has been retired already");
+    prints(&broker, &retire(&leader), "has been decommissioned already");
 
     prints(&broker, &retire(&nodes[0]), "would survive no failure");
     let forced = format!("{} --force", retire(&nodes[0]));

@@ -1,4 +1,4 @@
-//! `ottla metadata export`, `hand-back`, `import` and `standalone`: the metadata of a stopped node goes to Apache Kafka's controllers, and
+//! `ottla metadata export`, `rollback`, `import` and `standalone`: the metadata of a stopped node goes to Apache Kafka's controllers, and
 //! comes back to a quorum of Ottla or to a single node.
 
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! How Produce and Fetch count their bytes. A connection keeps the counters of its rows, so that a request neither
 //! hashes names, nor allocates, nor takes the table's lock.
 //!
-//! The handles and the notes of a request belong to the connection's task, because the contexts of requests are public types that cannot grow.
+//! The handles and the notes of a request belong to the connection's task.
 
 use std::cell::Cell;
 use std::fmt::Display;

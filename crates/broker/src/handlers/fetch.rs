@@ -197,7 +197,7 @@ impl<'a> Fetch<'a> {
         let tally = |read: &Read, wakeup: &Arc<Wakeup>| {
             ByteTally::new(self, read, || Changes::of_request(&asked, wakeup))
         };
-        let reading = delayed.run_with_tally(|| self.read(&asked), |_| asked.watch(), tally);
+        let reading = delayed.run(|| self.read(&asked), |_| asked.watch(), tally);
         let (mut read, time) = reading.await;
         self.context.waited.add(time);
         if faults::are_on() {
@@ -216,7 +216,7 @@ impl<'a> Fetch<'a> {
         let tally = |found: &MarkedRead, _: &Arc<Wakeup>| {
             ByteTally::new(self, &found.read, || Changes::Session(&session, epoch))
         };
-        let (mut found, time) = delayed.run_with_tally(read, watch, tally).await;
+        let (mut found, time) = delayed.run(read, watch, tally).await;
         self.context.waited.add(time);
         if faults::are_on() {
             Box::pin(self.meet_faults(&found.asked, &mut found.read)).await;

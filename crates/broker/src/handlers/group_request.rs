@@ -55,7 +55,7 @@ pub(super) async fn before_commit(
     }
     flushes.wait().done().await;
     (broker.leaders())
-        .before_commit_of(broker.groups(), group, offsets)
+        .before_commit(broker.groups(), group, offsets)
         .await;
 }
 

@@ -146,7 +146,7 @@ impl Acknowledger<'_> {
         let key = self.member.key((topic_id, partition));
         let shares = self.broker.share_partitions();
         let id = &self.member.id;
-        Ok(Box::pin(shares.acknowledge_with(
+        Ok(Box::pin(shares.acknowledge(
             writes,
             &key,
             id,

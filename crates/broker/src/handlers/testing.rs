@@ -101,7 +101,7 @@ pub(crate) fn broker_with(metadata: MetadataService, clock: Arc<dyn Clock>) -> B
         clock: Arc::clone(&clock),
         shutdown: shutdown.clone(),
         others: None,
-    });
+    }, &config);
     let shares = ShareCoordinator::new(share::coordinator::Dependencies {
         max_content: usize::MAX,
         metadata: metadata.clone(),

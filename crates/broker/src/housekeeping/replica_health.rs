@@ -13,7 +13,7 @@ use crate::partition::manager::PartitionManager;
 use crate::replica::health_exchange::HealthExchange;
 use crate::replica::removed_replicas::RemovedReplicaCheck;
 use crate::replica::repair::{Repair, fetch_from};
-use crate::telemetry::catalogue::PrivateName;
+use crate::telemetry::catalogue::Name;
 use crate::telemetry::problem::Problems;
 use crate::telemetry::{Collect, Page};
 
@@ -86,18 +86,18 @@ impl Collect for HealthMetrics {
         };
         let health = partitions.replica_health();
         let clock_error = health.clock_error_ms.unwrap_or(0) / 1000;
-        page.labelled(PrivateName::DamagedReplicas, &[], health.damaged as i64);
+        page.labelled(Name::DamagedReplicas, &[], health.damaged as i64);
         page.labelled(
-            PrivateName::MendedSegments,
+            Name::MendedSegments,
             &[],
             health.mended_segments.cast_signed(),
         );
-        page.labelled(PrivateName::ClockError, &[], clock_error);
+        page.labelled(Name::ClockError, &[], clock_error);
         for (path, ailment) in lock(partitions.disk_health()).ailments() {
             let (path, is_hung) = (path.to_string_lossy(), ailment == Some(Ailment::Hung));
             let is_slow = ailment.is_some() && !is_hung;
-            page.labelled(PrivateName::LogDirHung, &[&path], is_hung.into());
-            page.labelled(PrivateName::LogDirSlow, &[&path], is_slow.into());
+            page.labelled(Name::LogDirHung, &[&path], is_hung.into());
+            page.labelled(Name::LogDirSlow, &[&path], is_slow.into());
         }
     }
 

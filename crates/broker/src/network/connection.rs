@@ -353,7 +353,7 @@ impl Connection {
         let received = Instant::now();
         self.handle.used(received);
         let prefix = RequestPrefix::read(&frame.bytes).ok_or(RequestError::NoHeader)?;
-        let api = handlers::find_for(&self.broker, prefix).map_err(|error| {
+        let api = handlers::find(&self.broker, prefix).map_err(|error| {
             if super::foreign_protocol::is_of_zookeeper(&frame.bytes) {
                 return Closed::ZooKeeper;
             }

@@ -6,7 +6,7 @@
 //! its own handshakes. They also make room when all connections together are at a limit.
 
 use std::collections::{BTreeMap, HashMap};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 
@@ -156,17 +156,7 @@ impl Handshakes {
         }
     }
 
-    /// Count a connection of `listener` whose address is not known, until the result is dropped.
-    pub fn begin(
-        self: &Arc<Self>,
-        listener: &Arc<str>,
-        connection: &Arc<ConnectionHandle>,
-        metrics: &Arc<ListenerMetrics>,
-    ) -> Handshake {
-        self.begin_from(Ipv4Addr::UNSPECIFIED.into(), listener, connection, metrics)
-    }
-
-    /// Wait until `listener` may begin another handshake, and count it as [`Self::begin_from`] does.
+    /// Wait until `listener` may begin another handshake, and count it as [`Self::begin`] does.
     pub(super) async fn admit(
         self: &Arc<Self>,
         ip: IpAddr,
@@ -199,7 +189,7 @@ impl Handshakes {
     }
 
     /// Count a connection from `ip` on `listener` until the result is dropped. At the limit it replaces another one.
-    pub(super) fn begin_from(
+    pub(super) fn begin(
         self: &Arc<Self>,
         ip: IpAddr,
         listener: &Arc<str>,
@@ -294,11 +284,13 @@ impl Drop for Handshake {
 
 #[cfg(test)]
 mod tests {
+    use std::net::Ipv4Addr;
+
     use super::*;
 
     fn begin(handshakes: &Arc<Handshakes>, listener: &str) -> (Arc<ConnectionHandle>, Handshake) {
         let connection = Arc::new(ConnectionHandle::new(Instant::now()));
-        let handshake = handshakes.begin(&listener.into(), &connection, &Arc::default());
+        let handshake = handshakes.begin(Ipv4Addr::UNSPECIFIED.into(), &listener.into(), &connection, &Arc::default());
         (connection, handshake)
     }
 
@@ -420,7 +412,7 @@ mod tests {
         let handshakes = Handshakes::new(&config.unwrap());
         let connection = Arc::new(ConnectionHandle::new(Instant::now()));
         let operator = "10.0.0.1".parse().unwrap();
-        let _operator = handshakes.begin_from(operator, &"A".into(), &connection, &Arc::default());
+        let _operator = handshakes.begin(operator, &"A".into(), &connection, &Arc::default());
         let flood = [(); 50].map(|()| begin(&handshakes, "A"));
         assert!(!connection.is_evicted());
         assert_eq!(flood.iter().filter(|(one, _)| !one.is_evicted()).count(), 3);

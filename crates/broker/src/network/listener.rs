@@ -302,7 +302,7 @@ impl Client {
         let limit = self.network.limits.handshake;
         let mut claim = None;
         let accepted = tokio::select! {
-            accepted = handshake::accept_noting_claim(stream, ssl, limit, &mut claim) => accepted,
+            accepted = handshake::accept(stream, ssl, limit, &mut claim) => accepted,
             () = self.broker.shutdown().requested() => return,
             reason = self.handle.evicted() => {
                 self.count_refusal("connection_limit", &reason, &metrics);

@@ -14,7 +14,7 @@ pub(super) struct NodeLink<'a> {
 }
 
 impl<'a> NodeLink<'a> {
-    /// A node of an older release makes no `claim` with its id. `None` if no node connects to `listener`.
+    /// Only Ottla's nodes make a `claim` with their id. `None` if no node connects to `listener`.
     pub(super) fn new(
         broker: &'a Broker,
         listener: &str,

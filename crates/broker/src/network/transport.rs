@@ -76,16 +76,6 @@ impl Transport {
         self.socket().local_addr()
     }
 
-    /// Wait until reading may make progress.
-    ///
-    /// # Errors
-    /// Fails when the socket fails.
-    #[deprecated(note = "use `poll_read_ready`")]
-    pub async fn readable(&self) -> io::Result<()> {
-        // Cheaper than the socket's `readable`, which serves any number of tasks.
-        std::future::poll_fn(|context| self.poll_read_ready(context)).await
-    }
-
     /// Ready when reading may make progress.
     pub fn poll_read_ready(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {

@@ -16,7 +16,6 @@ use crate::coordinator::group::coordinator::GroupCoordinator;
 use crate::coordinator::group::lag::{GroupLags, Leaders, sample_shards};
 use crate::coordinator::group::sample::{Counts, GroupView, ShardSample};
 use crate::lock::lock;
-use crate::telemetry::catalogue::PrivateName;
 use crate::telemetry::sample::group::{GroupTotals, OffsetSample, write_group, write_sums};
 use crate::telemetry::{Collect, Name, Page};
 
@@ -85,14 +84,14 @@ impl Collect for GroupSamples {
             write_samples(group, is_detailed, &mut lags, page);
             for (topic, missed) in leaders.missed_by(group) {
                 page.labelled(
-                    PrivateName::ConsumerGroupMissedOffsets,
+                    Name::ConsumerGroupMissedOffsets,
                     &[&group.id, &topic],
                     missed,
                 );
             }
         }
         totals.write(page);
-        page.plain(PrivateName::GroupOffsetsOmitted.metric(), omitted as u64);
+        page.integer(Name::GroupOffsetsOmitted, &[], omitted as u64);
         let states = groups.shard_states();
         for (state, count) in ["loading", "active", "failed"].into_iter().zip(states) {
             page.integer(Name::CoordinatorPartitions, &[state], count as u64);

@@ -17,7 +17,7 @@ use crate::cluster::{ClusterMember, JoinError, Joining, Membership, find_cluster
 use crate::coordinator::transaction::other_brokers::OtherBrokers;
 use crate::metadata::broker_epoch::BrokerEpoch;
 use crate::metadata::cache::MetadataCache;
-use crate::metadata::controller_client::{ControllerCall, ControllerClient};
+use crate::metadata::controller_client::ControllerCall;
 use crate::metadata::controller_server::ControllerServer;
 use crate::metadata::embedded_controller::EmbeddedController;
 use crate::metadata::error::MetadataError;
@@ -98,7 +98,7 @@ impl Opening<'_> {
             registration: registration.clone(),
             shutdown: self.shutdown,
         };
-        let member = ClusterMember::join_beside(joining, voter).await?;
+        let member = ClusterMember::join(joining, voter).await?;
         Ok(MetadataSource::Cluster(Box::new(member)))
     }
 
@@ -114,7 +114,7 @@ impl Opening<'_> {
             return Ok(None);
         };
         let overrides = member.image().configs.broker(self.config.node_id());
-        let client = ClientConfig::for_brokers_with(self.config, overrides);
+        let client = ClientConfig::for_brokers(self.config, overrides);
         let client = client.map_err(|error| JoinError::Config(error.to_string()))?;
         self.link(&client, Target::Brokers, metadata, certificates);
         self.link(member.client(), Target::Controllers, metadata, certificates);
@@ -179,14 +179,6 @@ impl MetadataSource {
         match self {
             Self::Own(_) => None,
             Self::Cluster(member) => Some(member.client().clone()),
-        }
-    }
-
-    /// The same client, which passes the groups of its requesters on if the controller is not this node's own.
-    pub(super) fn forwarding_groups(&mut self, client: ControllerClient) -> ControllerClient {
-        match self {
-            Self::Own(_) => client,
-            Self::Cluster(member) => member.forwarding_groups(client),
         }
     }
 

@@ -68,7 +68,7 @@ impl Opening<'_> {
             authorizer: Authorizer::new(&self.config.security, Arc::clone(metadata)),
             shutdown: self.shutdown.clone(),
         };
-        client.renew_among(certificates, Arc::new(trial));
+        client.renew_with(certificates, Arc::new(trial));
         let refusals = Arc::clone(&self.telemetry.node_refusals);
         let clock = Arc::clone(self.clock);
         let failures = Arc::clone(&self.telemetry.own_failures);

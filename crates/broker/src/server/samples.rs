@@ -287,10 +287,10 @@ impl Collect for BrokerSamples {
         let quorum = self.quorum(&image, page);
         if let Some(voter) = self.voter.upgrade() {
             let counters = &voter.replica.counters;
-            quorum.write_with(counters.elections.recent(page.monotonic, 0.001), page);
+            quorum.write(counters.elections.recent(page.monotonic, 0.001), page);
             counters.write_channel(page);
         } else {
-            quorum.write(page);
+            quorum.write(Default::default(), page);
             write_no_voters(page);
         }
         let cluster = [&*self.cluster_id, &self.node_id.to_string()];

@@ -226,7 +226,7 @@ fn transaction_coordinator(
 ) -> Arc<TransactionCoordinator> {
     let config = opening.config;
     let write_timeout_ms = u64::try_from(config.network.request_timeout_ms).unwrap_or(0);
-    TransactionCoordinator::of(
+    TransactionCoordinator::new(
         Dependencies {
             config: Arc::new(transaction_config(&config.transactions)),
             max_content: DecompressedLimit::new(&config.ottla).of_stored(),

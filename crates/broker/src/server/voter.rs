@@ -3,6 +3,7 @@
 //! As in Apache Kafka, it is a server of its own beside the broker: it starts first and stops last, and has its own
 //! listeners, connection limits, quotas and certificates. It also has its own threads, so that clients cannot delay Raft.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -118,7 +119,7 @@ impl RunningVoter {
         let certificates = certificates.map_err(|(name, error)| StartError::Ssl { name, error })?;
         let certificates = Arc::new(certificates);
         let signing_keys = listeners::signing_keys(config)?;
-        let client = ClientConfig::for_controllers(config);
+        let client = ClientConfig::for_controllers(config, &BTreeMap::new());
         let client = client.map_err(|error| JoinError::Config(error.to_string()))?;
         let network = listeners::network_resources(config, opening.telemetry, signing_keys)?;
         (opening.telemetry).add(Arc::new(NetworkSamples::of_controller(&network)));
@@ -157,7 +158,7 @@ impl RunningVoter {
         let transport = RaftTransport::new(Arc::new(client), Arc::clone(&replica.counters));
         let settings = settings(config, &details).map_err(JoinError::Config)?;
         let (when, transport) = (when_to_elect(config), Arc::new(transport));
-        let quorum = ottla_quorum::start_with(
+        let quorum = ottla_quorum::start(
             settings,
             when,
             Arc::clone(fs),
@@ -423,7 +424,7 @@ async fn stop_if_unfit(server: Arc<ControllerServer>, is_broker: bool, shutdown:
     };
     if is_removed(&state) {
         tracing::warn!(
-            "stopping, because this node was removed from the quorum. Unless it has been retired, run \
+            "stopping, because this node was removed from the quorum. Unless it has been decommissioned, run \
              `ottla quorum leave`, and start it with process.roles=broker"
         );
         return shutdown.request_as_planned();

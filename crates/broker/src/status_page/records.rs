@@ -257,10 +257,7 @@ fn own_bounds(
         note(Note::NotDue);
     }
     // Records that are only in the remote tier are not shown.
-    let start = partition
-        .reader()
-        .local_start_offset()
-        .max(partition.reader().log_start_offset());
+    let start = partition.reader().local_start_offset();
     let end = visible.offsets.high_watermark.max(start);
     let since = match place.time(now) {
         Some(time) => partition.reader().offset_for_timestamp(time, end)?,

@@ -246,9 +246,4 @@ fn completions_and_manual_pages_know_all_commands() {
     assert!(man.status.success());
     let page = std::fs::read_to_string(dir.path().join("ottla-log-verify.1")).unwrap();
     assert!(page.contains("ottla\\-log\\-verify"), "{page}");
-    let read = |name| std::fs::read(dir.path().join(name)).unwrap();
-    assert_eq!(
-        read("ottla-cluster-retire.1"),
-        read("ottla-cluster-decommission.1")
-    );
 }

@@ -156,6 +156,8 @@ fn compare_fields(name: &str, ours: &[FieldSchema], theirs: &Value, common: &[Va
     // Ottla's tables list tagged fields by tag.
     theirs.sort_by_key(|field| field["tag"].as_i64());
     let mut ours: Vec<_> = ours.iter().filter(|field| field.since <= high).collect();
+    // Kafka 4.4 does not have this field, which Ottla only reads.
+    ours.retain(|field| (name, field.name) != ("TransactionLogValue", "last_producer_epoch"));
     ours.sort_by_key(|field| field.tag);
     let names = |field: &&Value| snake_case(text(field, "name"));
     assert_eq!(

@@ -58,7 +58,7 @@ impl Bucket {
             return Err((Exit::Config, format!("{} is no directory", root.display())));
         }
         Ok(Some(Self {
-            store: store::open_with(&storage.location, &options.for_command(), || {}),
+            store: store::open(&storage.location, &options.for_command(), || {}),
             storage,
             selected: selected.trim_end_matches('/').to_owned(),
         }))
@@ -223,7 +223,7 @@ pub(super) fn check_is_mounted(dir: &Path, config: &BrokerConfig) -> Result<(), 
         .is_some_and(|(dir, root)| dir.starts_with(root));
     let may_have_copies =
         || verify::read_catalog(&config.log_dirs()).map_or(true, |catalog| catalog.has_copies());
-    match store::open(location, || {}).check_not_empty() {
+    match store::open(location, &Default::default(), || {}).check_not_empty() {
         Err(error) if is_in_tier && may_have_copies() => Err((Exit::Io, error.to_string())),
         _ => Ok(()),
     }

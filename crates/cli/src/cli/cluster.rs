@@ -108,7 +108,7 @@ pub(super) enum ClusterCommand {
         how: MoveArgs,
     },
     /// Plan the removal of a node. With --execute, move its replicas off, remove it from the quorum and unregister it
-    #[command(name = "decommission", visible_alias = "retire")]
+    #[command(name = "decommission")]
     Retire {
         #[command(flatten)]
         common: Common,
@@ -148,7 +148,7 @@ pub(super) enum ClusterCommand {
     },
     /// List the partitions waiting for a broker's missing log directory. With --execute, abandon the directory and
     /// continue without its data
-    #[command(name = "abandon-log-dir", visible_alias = "give-up-disk")]
+    #[command(name = "abandon-log-dir")]
     GiveUpDisk {
         #[command(flatten)]
         common: Common,

@@ -29,7 +29,7 @@ pub(super) struct CheckArgs {
     strict: bool,
     /// Inspect a running Apache Kafka cluster and print its migration path, any obstacles and the steps. Read-only.
     /// Exits 1 if there is an obstacle
-    #[arg(long = "migrate", visible_alias = "move-in")]
+    #[arg(long = "migrate")]
     move_in: bool,
     #[command(flatten)]
     common: Common,

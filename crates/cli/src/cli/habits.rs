@@ -263,18 +263,6 @@ mod tests {
     }
 
     #[test]
-    fn released_names_still_work() {
-        for (released, current) in [
-            ("config check --move-in", "config check --migrate"),
-            ("cluster retire 3", "cluster decommission 3"),
-            ("cluster give-up-disk 3", "cluster abandon-log-dir 3"),
-            ("metadata hand-back", "metadata rollback"),
-        ] {
-            assert_eq!(parsed(released), Ok(parsed(current).unwrap()));
-        }
-    }
-
-    #[test]
     fn a_file_needs_no_flag() {
         let expected = parsed("serve --config a.conf --strict").unwrap();
         assert_eq!(parsed("serve a.conf --strict"), Ok(expected));

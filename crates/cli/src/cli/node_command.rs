@@ -162,7 +162,7 @@ pub struct ExportArgs {
 }
 
 impl ExportArgs {
-    /// Those of `ottla metadata hand-back`, which exports to the node's own directory.
+    /// Those of `ottla metadata rollback`, which exports to the node's own directory.
     pub(super) fn in_place(config: ConfigArgs) -> Self {
         Self {
             voters: String::new(),

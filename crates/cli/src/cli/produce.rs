@@ -153,7 +153,7 @@ async fn produce(client: &Client, args: &ProduceArgs) -> Result<Exit, CommandErr
     let shutdown = signals::listen()?;
     let codec = args.compression.map(Compression::from);
     let producer =
-        Producer::for_partition(client, topic, args.partition, codec.unwrap_or_default());
+        Producer::new(client, topic, args.partition, codec.unwrap_or_default());
     let mut producer = tokio::select! {
         producer = producer => producer?,
         () = shutdown.requested() => {

@@ -23,18 +23,11 @@ pub struct Brokers {
     metadata: Arc<MetadataCache>,
     /// If it is set, a broker with another cluster id counts as unreachable.
     cluster_id: Option<String>,
-    open: ByRoute<Connection>,
-    pools: ByRoute<Pool<Connection>>,
+    open: ByLane<Connection>,
+    pools: ByLane<Pool<Connection>>,
 }
 
-type ByRoute<T> = Mutex<HashMap<(BrokerId, Route), Arc<T>>>;
-
-/// A [`Lane`], or one that was added after that public enum was released.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Route {
-    Lane(Lane),
-    ShareState,
-}
+type ByLane<T> = Mutex<HashMap<(BrokerId, Lane), Arc<T>>>;
 
 /// A broker answers the requests of a connection one after the other. Requests that may take long therefore have other
 /// connections than those that must not wait behind them.
@@ -52,6 +45,8 @@ pub enum Lane {
     Status,
     /// Reads and writes of the schema registry. Each has a connection to itself until it is answered.
     Schemas,
+    /// Requests to share coordinators. Each has a connection to itself until it is answered.
+    ShareState,
 }
 
 impl Lane {
@@ -62,17 +57,15 @@ impl Lane {
     pub fn of_partition(index: i32) -> Self {
         Self::Writes(index.rem_euclid(Self::WRITES) as u8)
     }
-}
 
-impl Route {
     /// What it carries, if clients depend on that. Whoever asks for a status or a lag reports that it is unknown.
     const fn cargo(self) -> Option<&'static str> {
         match self {
-            Self::Lane(Lane::Transactions) => Some("requests for the transaction coordinator"),
-            Self::Lane(Lane::Writes(_)) => Some("internal writes"),
-            Self::Lane(Lane::Markers) => Some("transaction markers"),
-            Self::Lane(Lane::Schemas) => Some("requests of the schema registry"),
-            Self::Lane(Lane::Lag | Lane::Status) => None,
+            Self::Transactions => Some("requests for the transaction coordinator"),
+            Self::Writes(_) => Some("internal writes"),
+            Self::Markers => Some("transaction markers"),
+            Self::Schemas => Some("requests of the schema registry"),
+            Self::Lag | Self::Status => None,
             Self::ShareState => Some("requests for the share coordinator"),
         }
     }
@@ -116,43 +109,12 @@ impl Brokers {
         R: Request,
         R::Response: Send + 'static,
     {
-        self.call_by(broker, Route::Lane(lane), request, newest)
-            .await
-    }
-
-    /// As [`Self::call`], for a share coordinator. Each request has a connection to itself until it is answered.
-    #[doc(hidden)]
-    pub async fn call_share_coordinator<R>(
-        &self,
-        broker: BrokerId,
-        request: &R,
-        newest: i16,
-    ) -> Result<R::Response, ClientError>
-    where
-        R: Request,
-        R::Response: Send + 'static,
-    {
-        self.call_by(broker, Route::ShareState, request, newest)
-            .await
-    }
-
-    async fn call_by<R>(
-        &self,
-        broker: BrokerId,
-        route: Route,
-        request: &R,
-        newest: i16,
-    ) -> Result<R::Response, ClientError>
-    where
-        R: Request,
-        R::Response: Send + 'static,
-    {
         let asked = async {
-            if let Route::Lane(Lane::Writes(_)) = route {
-                let connection = self.connect(broker, route).await?;
+            if let Lane::Writes(_) = lane {
+                let connection = self.connect(broker, lane).await?;
                 return connection.call(request, newest).await;
             }
-            let pool = Arc::clone(lock(&self.pools).entry((broker, route)).or_default());
+            let pool = Arc::clone(lock(&self.pools).entry((broker, lane)).or_default());
             let answered = pool.with_connection(|idle| async move {
                 let endpoint = self.endpoint(broker)?;
                 let connection = match idle.filter(|idle| leads_to(idle, &endpoint)) {
@@ -171,12 +133,12 @@ impl Brokers {
                 Err(ClientError::NotAvailable(reason))
             }
         };
-        if let Some(cargo) = route.cargo() {
+        if let Some(cargo) = lane.cargo() {
             self.note_outcome(broker, Errand::Broker(broker, cargo), answer.as_ref().err());
         }
         if let Err(ClientError::Timeout { .. } | ClientError::NotAvailable(_)) = answer {
             // The next request would wait behind this one.
-            lock(&self.open).remove(&(broker, route));
+            lock(&self.open).remove(&(broker, lane));
         }
         answer
     }
@@ -236,15 +198,15 @@ impl Brokers {
     async fn connect(
         &self,
         broker: BrokerId,
-        route: Route,
+        lane: Lane,
     ) -> Result<Arc<Connection>, ClientError> {
         let endpoint = self.endpoint(broker)?;
-        let known = lock(&self.open).get(&(broker, route)).cloned();
+        let known = lock(&self.open).get(&(broker, lane)).cloned();
         if let Some(known) = known.filter(|known| leads_to(known, &endpoint)) {
             return Ok(known);
         }
         let new = Arc::new(self.open_checked(&endpoint).await?);
-        lock(&self.open).insert((broker, route), Arc::clone(&new));
+        lock(&self.open).insert((broker, lane), Arc::clone(&new));
         Ok(new)
     }
 

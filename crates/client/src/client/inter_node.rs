@@ -22,19 +22,11 @@ const BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 
 impl ClientConfig {
     /// For connections to other brokers, on the listener of `inter.broker.listener.name`. There are no bootstrap
-    /// servers: the metadata has the endpoint of each broker.
+    /// servers: the metadata has the endpoint of each broker. `overrides` are the dynamic configs of this broker.
     ///
     /// # Errors
     /// The security settings of the listener cannot be used.
-    pub fn for_brokers(config: &BrokerConfig) -> Result<Self, ConfigFileError> {
-        Self::for_brokers_with(config, &BTreeMap::new())
-    }
-
-    /// As [`Self::for_brokers`], with the dynamic configs of this broker.
-    ///
-    /// # Errors
-    /// The security settings of the listener cannot be used.
-    pub fn for_brokers_with(
+    pub fn for_brokers(
         config: &BrokerConfig,
         overrides: &BTreeMap<String, String>,
     ) -> Result<Self, ConfigFileError> {
@@ -55,19 +47,12 @@ impl ClientConfig {
         }
     }
 
-    /// For connections to the controllers, on the first of `controller.listener.names`.
+    /// For connections to the controllers, on the first of `controller.listener.names`. `overrides` are the dynamic
+    /// configs of this broker.
     ///
     /// # Errors
     /// The security settings of the listener cannot be used.
-    pub fn for_controllers(config: &BrokerConfig) -> Result<Self, ConfigFileError> {
-        Self::for_controllers_with(config, &BTreeMap::new())
-    }
-
-    /// As [`Self::for_controllers`], with the dynamic configs of this broker.
-    ///
-    /// # Errors
-    /// The security settings of the listener cannot be used.
-    pub fn for_controllers_with(
+    pub fn for_controllers(
         config: &BrokerConfig,
         overrides: &BTreeMap<String, String>,
     ) -> Result<Self, ConfigFileError> {
@@ -115,18 +100,10 @@ impl ClientConfig {
         })
     }
 
-    /// Let `certificates` keep those of these connections up to date.
-    pub fn renew_with(&self, certificates: &SslContexts) {
+    /// Let `certificates` keep those of these connections up to date. New ones are tried at `others` before they are used.
+    pub fn renew_with(&self, certificates: &SslContexts, others: Arc<dyn OtherNodes>) {
         if let Some(tls) = &self.tls {
-            certificates.add_client(Arc::clone(tls));
-        }
-    }
-
-    /// As [`Self::renew_with`]. New ones are tried at `others` before they are used.
-    #[doc(hidden)]
-    pub fn renew_among(&self, certificates: &SslContexts, others: Arc<dyn OtherNodes>) {
-        if let Some(tls) = &self.tls {
-            certificates.add_client_of(Arc::clone(tls), Some(others));
+            certificates.add_client(Arc::clone(tls), Some(others));
         }
     }
 }
@@ -264,8 +241,8 @@ mod tests {
     ) -> [Result<ClientConfig, ConfigFileError>; 2] {
         let config = BrokerConfig::with_overrides(LISTENERS.iter().chain(more).copied()).unwrap();
         [
-            ClientConfig::for_brokers(&config),
-            ClientConfig::for_controllers(&config),
+            ClientConfig::for_brokers(&config, &BTreeMap::new()),
+            ClientConfig::for_controllers(&config, &BTreeMap::new()),
         ]
     }
 

@@ -141,20 +141,11 @@ impl From<ClientError> for ProducerError {
 
 impl<'a> Producer<'a> {
     /// Prepare to write to `topic`, which the cluster may create now.
+    /// With `only`, all records go to that partition, and the others need no leader.
     ///
     /// # Errors
     /// Fails when there is no such topic or the user may not write.
     pub async fn new(
-        client: &'a Client,
-        topic: &str,
-        codec: Compression,
-    ) -> Result<Self, ClientError> {
-        Self::for_partition(client, topic, None, codec).await
-    }
-
-    /// As [`Self::new`]. With `only`, all records go to that partition, and the others need no leader.
-    #[doc(hidden)]
-    pub async fn for_partition(
         client: &'a Client,
         topic: &str,
         only: Option<i32>,

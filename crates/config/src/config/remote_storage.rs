@@ -50,14 +50,14 @@ pub(super) struct Texts<'a> {
 impl RemoteStorage {
     /// Its store, whose threads call `prepare_thread` first.
     pub fn open(&self, prepare_thread: fn()) -> Arc<dyn Store> {
-        store::open_with(&self.storage.location, &self.options, prepare_thread)
+        store::open(&self.storage.location, &self.options, prepare_thread)
     }
 
     /// Its store for a command that fails without it, and so waits for errors to pass.
     #[doc(hidden)]
     pub fn open_for_command(&self) -> Arc<dyn Store> {
         let options = self.options.clone().for_command();
-        store::open_with(&self.storage.location, &options, || {})
+        store::open(&self.storage.location, &options, || {})
     }
 
     /// The tier that `settings` ask for. With a plugin that cannot be replaced there is none, and tiered topics are

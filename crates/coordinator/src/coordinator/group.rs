@@ -195,7 +195,7 @@ impl GroupShard {
         let result = match error {
             Some(error) => Err(error),
             None => {
-                (self.offsets).fetch_current(&*self.shard.topics, request, require_stable, budget)
+                (self.offsets).fetch(&*self.shard.topics, request, require_stable, budget)
             }
         };
         result.unwrap_or_else(|error| {

@@ -21,7 +21,6 @@ mod add_partitions;
 mod end_txn;
 mod fencing;
 mod init_producer_id;
-mod last_epoch;
 mod memory;
 pub mod metadata;
 mod restore;
@@ -39,7 +38,7 @@ use ottla_protocol::ids::{ProducerId, Timestamp};
 use self::end_txn::EndTxnAction;
 use self::memory::{TransactionLimits, TransactionMemory};
 use self::message::{
-    AfterAppend, Change, Description, Markers, Producer, Task, TransactionRequest,
+    AfterAppend, Description, Markers, Producer, Task, TransactionRequest,
     TransactionResponse, append_error,
 };
 use self::metadata::{EPOCH_BUMP_LEVEL, TransactionMetadata};
@@ -154,7 +153,7 @@ impl TransactionShard {
         &mut self,
         id: &Arc<str>,
         updated: &TransactionMetadata,
-        then: impl FnOnce(Change) -> AfterAppend,
+        then: impl FnOnce(Arc<str>) -> AfterAppend,
     ) {
         if cfg!(debug_assertions)
             && let Some(current) = self.transactions.get(id)
@@ -163,13 +162,9 @@ impl TransactionShard {
         }
         // Version 1 of the value, which is flexible, requires `transaction.version` 1.
         let version = i16::from((self.level)() >= 1);
-        let change = Change {
-            transactional_id: Arc::clone(id),
-            last_producer_epoch: updated.last_producer_epoch,
-        };
         self.effects.push_back(Effect::Append {
             records: vec![updated.to_record(id, version)],
-            then: then(change),
+            then: then(Arc::clone(id)),
         });
     }
 
@@ -204,8 +199,8 @@ impl TransactionShard {
                 let now = self.now.wall;
                 let prepared = metadata.prepare(committed, client_version, next_id, now);
                 let response = Some((reply_to, Ok(())));
-                self.append(id, &prepared, |change| {
-                    AfterAppend::Prepared(change, response)
+                self.append(id, &prepared, |id| {
+                    AfterAppend::Prepared(id, response)
                 });
             }
             (Ok(_), Some(metadata)) => {
@@ -283,12 +278,6 @@ impl TransactionShard {
         })
     }
 
-    /// Apply the part of a stored change that a [`TransactionRecord`] does not have.
-    fn apply_change(&mut self, change: &Change) {
-        if let Some(metadata) = self.transactions.get_mut(&change.transactional_id) {
-            metadata.last_producer_epoch = change.last_producer_epoch;
-        }
-    }
 }
 
 fn current_producer(id: &Arc<str>, metadata: &TransactionMetadata) -> Producer {
@@ -408,26 +397,22 @@ impl Shard for TransactionShard {
         }
         let outcome = outcome.map_err(append_error);
         match then {
-            AfterAppend::Initialized(change, reply_to) => {
+            AfterAppend::Initialized(id, reply_to) => {
                 let outcome = outcome.and_then(|()| {
-                    self.apply_change(&change);
-                    let metadata = self.transactions.get(&change.transactional_id);
+                    let metadata = self.transactions.get(&id);
                     let metadata = metadata.ok_or(ResponseError::UnknownServerError)?;
                     Ok((metadata.producer_id, metadata.producer_epoch))
                 });
                 self.reply(reply_to, TransactionResponse::Producer(outcome));
             }
-            AfterAppend::Added(change, reply_to) => {
+            AfterAppend::Added(id, reply_to) => {
                 if outcome.is_ok() {
-                    self.apply_change(&change);
-                    self.set_abort_timer(&change.transactional_id);
+                    self.set_abort_timer(&id);
                 }
                 self.reply(reply_to, TransactionResponse::Done(outcome));
             }
-            AfterAppend::Prepared(change, response) => match outcome {
+            AfterAppend::Prepared(id, response) => match outcome {
                 Ok(()) => {
-                    self.apply_change(&change);
-                    let id = change.transactional_id;
                     self.timers.cancel(&TimerKey::Abort(Arc::clone(&id)));
                     if let Some(response) = response {
                         self.pending_responses.insert(Arc::clone(&id), response);
@@ -441,13 +426,11 @@ impl Shard for TransactionShard {
                     }
                 }
             },
-            AfterAppend::Completed(change) => match outcome {
-                Ok(()) => self.apply_change(&change),
-                Err(_) => self.set_timer(
-                    TimerKey::Complete(change.transactional_id),
-                    RETRY_BACKOFF_MS,
-                ),
-            },
+            AfterAppend::Completed(id) => {
+                if outcome.is_err() {
+                    self.set_timer(TimerKey::Complete(id), RETRY_BACKOFF_MS);
+                }
+            }
             AfterAppend::Expired => {}
         }
     }

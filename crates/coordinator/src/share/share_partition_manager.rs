@@ -137,7 +137,7 @@ impl SharePartitionManager {
             dependencies,
             // Only a group's own configs name a topic for dead letters.
             defaults: ShareGroupSettings::new(&defaults, false),
-            sessions: ShareSessions::within(
+            sessions: ShareSessions::new(
                 config.budget_share(StateKind::ShareSessions),
                 usize::try_from(max).unwrap_or(0),
                 config.share.ottla_share_sessions_memory_bytes,
@@ -365,18 +365,6 @@ impl SharePartitionManager {
             .collect()
     }
 
-    /// Apply a member's acknowledgements of records in a partition, and wait until they are written. They are applied
-    /// before the future is first polled.
-    pub fn acknowledge(
-        self: &Arc<Self>,
-        key: &SharePartitionKey,
-        member: &str,
-        acknowledgements: &[Acknowledgement<'_>],
-        settings: &ShareGroupSettings,
-    ) -> impl Future<Output = Result<(), Refusal>> + Send + use<> {
-        self.acknowledge_with(&mut self.writes(), key, member, acknowledgements, settings)
-    }
-
     /// For the changes of one request.
     pub fn writes(self: &Arc<Self>) -> StateWrites<'_> {
         StateWrites {
@@ -385,8 +373,10 @@ impl SharePartitionManager {
         }
     }
 
-    /// As [`Self::acknowledge`]. The acknowledgements are written with the other `writes`.
-    pub fn acknowledge_with(
+    /// Apply a member's acknowledgements of records in a partition, and wait until they are written. They are applied
+    /// before the future is first polled.
+    /// The acknowledgements are written with the other `writes`.
+    pub fn acknowledge(
         &self,
         writes: &mut StateWrites<'_>,
         key: &SharePartitionKey,

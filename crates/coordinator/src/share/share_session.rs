@@ -88,22 +88,12 @@ struct Session {
 }
 
 impl ShareSessions {
-    /// No sessions, of which there may be `max`.
-    pub fn new(max: usize) -> Self {
-        Self::with_memory(max, i64::MAX)
-    }
-
-    /// The same, with at most `bytes` of memory for all of them.
-    pub fn with_memory(max: usize, bytes: i64) -> Self {
-        Self::within(None, max, bytes)
-    }
-
-    /// The same, within the budget of the node.
-    pub(super) fn within(share: Option<BudgetShare>, max: usize, bytes: i64) -> Self {
+    /// No sessions, of which there may be `max`, with at most `bytes` of memory within the budget of the node.
+    pub(super) fn new(share: Option<BudgetShare>, max: usize, bytes: i64) -> Self {
         let key = "ottla.share.sessions.memory.bytes";
         Self {
             max,
-            memory: MemoryLimit::within(share, "share sessions", key, bytes),
+            memory: MemoryLimit::new(share, "share sessions", key, bytes),
             sessions: Mutex::default(),
             evictions: AtomicU64::new(0),
         }
@@ -329,7 +319,7 @@ mod tests {
 
     #[test]
     fn a_session_remembers_its_partitions() {
-        let sessions = ShareSessions::new(10);
+        let sessions = ShareSessions::new(None, 10, i64::MAX);
         let a = member("g", "a");
         let missing = sessions.next(&a, 1, &[], &[]);
         assert_eq!(missing, Err(ResponseError::ShareSessionNotFound));
@@ -350,7 +340,7 @@ mod tests {
 
     #[test]
     fn the_memory_of_one_session_and_of_all_is_limited() {
-        let sessions = ShareSessions::with_memory(1_000, 160_000);
+        let sessions = ShareSessions::new(None, 1_000, 160_000);
         let partitions = |count| (0..count).map(partition).collect::<Vec<_>>();
         let open = |id: usize, count| {
             let opened = sessions.open(&member("g", &id.to_string()), 1, partitions(count));
@@ -377,7 +367,7 @@ mod tests {
 
     #[test]
     fn sessions_end_with_their_connection() {
-        let sessions = ShareSessions::new(2);
+        let sessions = ShareSessions::new(None, 2, i64::MAX);
         let [a, b, c] = ["a", "b", "c"].map(|id| member("g", id));
         sessions.open(&a, 1, vec![partition(0)]).unwrap();
         sessions.open(&b, 2, vec![partition(0)]).unwrap();

@@ -70,20 +70,16 @@ pub struct ControllerCall {
     pub quota: Option<PartitionChangeQuota>,
     /// The client that has sent it; `None` for a request of this broker.
     pub requester: Option<Arc<Requester>>,
+    /// The groups of that client, one in each line.
+    pub groups: Option<Arc<str>>,
     /// Receives the response.
     pub reply: oneshot::Sender<ControllerResponse>,
 }
-
-/// A call for a client with groups, and these groups, one in each line.
-#[doc(hidden)]
-pub type CallWithGroups = (ControllerCall, Arc<str>);
 
 /// Sends requests to the controller. Cheap to clone.
 #[derive(Clone)]
 pub struct ControllerClient {
     mailbox: mpsc::Sender<ControllerCall>,
-    /// Set if the controller is on another machine, and decides itself what the groups of a client allow.
-    mailbox_for_groups: Option<mpsc::Sender<CallWithGroups>>,
     quota: Option<PartitionChangeQuota>,
     requester: Option<Arc<Requester>>,
     groups: Option<Arc<str>>,
@@ -104,7 +100,6 @@ impl ControllerClient {
         let (mailbox, calls) = mpsc::channel(MAILBOX_CAPACITY);
         let client = Self {
             mailbox,
-            mailbox_for_groups: None,
             quota: None,
             requester: None,
             groups: None,
@@ -127,17 +122,6 @@ impl ControllerClient {
             requester: Some(Arc::new(requester)),
             ..self.clone()
         }
-    }
-
-    /// The same client with a second mailbox, which receives the calls for requesters with groups.
-    #[doc(hidden)]
-    pub fn forwarding_groups(self) -> (Self, mpsc::Receiver<CallWithGroups>) {
-        let (mailbox, calls) = mpsc::channel(MAILBOX_CAPACITY);
-        let client = Self {
-            mailbox_for_groups: Some(mailbox),
-            ..self
-        };
-        (client, calls)
     }
 
     /// A client whose requester has these groups.
@@ -164,13 +148,11 @@ impl ControllerClient {
             request,
             quota: self.quota.clone(),
             requester: self.requester.clone(),
+            groups: self.groups.clone(),
             reply,
         };
         // A call that cannot be sent is dropped, and with it the sender of its response.
-        match (&self.mailbox_for_groups, &self.groups) {
-            (Some(mailbox), Some(groups)) => drop(mailbox.send((call, Arc::clone(groups))).await),
-            _ => drop(self.mailbox.send(call).await),
-        }
+        drop(self.mailbox.send(call).await);
         response.await.map_err(|_| {
             if let Some(is_unanswered) = &self.is_unanswered {
                 is_unanswered.store(true, Ordering::Relaxed);
@@ -279,7 +261,7 @@ controller_requests! {
     AssignReplicasToDirs(request: AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse =
         assign_replicas_to_dirs(&request);
     /// Run a preferred or unclean leader election.
-    ElectLeaders(request: ElectLeadersRequest) -> ElectLeadersResponse = elect_leaders(&request);
+    ElectLeaders(request: ElectLeadersRequest) -> ElectLeadersResponse = elect_leaders(&request, None);
     /// Start or cancel partition reassignments.
     AlterPartitionReassignments(request: AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse =
         alter_partition_reassignments(&request);

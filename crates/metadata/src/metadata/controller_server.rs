@@ -360,7 +360,7 @@ impl ControllerServer {
     /// Give the leaderships back to the preferred replicas, except to brokers that keep failing. Returns their number.
     pub async fn elect_preferred_leaders(&self) -> Result<usize, ControllerStopped> {
         let excluded = self.heartbeats.on_probation(self.clock.monotonic());
-        let elect = move |it: &Controller<'_>| it.elect_preferred_leaders_except(&excluded);
+        let elect = move |it: &Controller<'_>| it.elect_preferred_leaders(&excluded);
         self.decide(elect).await
     }
 

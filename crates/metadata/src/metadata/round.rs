@@ -86,7 +86,7 @@ impl<'a> Round<'a> {
         };
         let decision = match call.request {
             ControllerRequest::ElectLeaders(request) => controller
-                .elect_leaders_with(&request, self.basis.heartbeats)
+                .elect_leaders(&request, self.basis.heartbeats)
                 .map(ControllerResponse::ElectLeaders),
             request => controller.decide(request),
         };

@@ -277,12 +277,6 @@ impl Partition {
         here.any(|(_, known)| known.outlook == Outlook::NoCopy)
     }
 
-    /// Let the log start at `offset`, because no replica has the records below it.
-    #[deprecated(note = "a repair does not move the log start")]
-    pub fn give_up_below(&self, offset: Offset) -> bool {
-        let mut log = self.lock_log();
-        offset <= self.offsets().high_watermark && log.advance_start(offset).is_ok()
-    }
 }
 
 /// The offsets of the segment that was examined.

@@ -1,6 +1,5 @@
 //! Reads stored batches, and waits for more if there are too few (Kafka's `DelayedFetch`).
 
-use std::convert::Infallible;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
@@ -110,12 +109,6 @@ pub trait Tally {
     fn may_be_enough(&mut self) -> impl Future<Output = bool> + Send;
 }
 
-impl Tally for Infallible {
-    async fn may_be_enough(&mut self) -> bool {
-        match *self {}
-    }
-}
-
 /// Repeats a read until it returns enough.
 pub struct DelayedFetch<'a> {
     /// Maximum wait.
@@ -132,17 +125,8 @@ impl DelayedFetch<'_> {
     /// Read; until the result is enough, wait for a change or for the time when the next stored batch comes due, and read
     /// again. `watch` registers a wakeup with the partitions that were read. Returns the last result and the total time
     /// spent waiting.
-    pub async fn run<F: Found, Reading: Future<Output = F>>(
-        &self,
-        read: impl Fn() -> Reading,
-        watch: impl Fn(&F) -> Arc<Wakeup>,
-    ) -> (F, Duration) {
-        let no_tally = |_: &F, _: &Arc<Wakeup>| None::<Infallible>;
-        self.run_with_tally(read, watch, no_tally).await
-    }
-
-    /// As [`Self::run`]. If `tally` returns one for the latest read, that decides whether a change is worth another read.
-    pub async fn run_with_tally<F: Found, Reading: Future<Output = F>, T: Tally>(
+    /// If `tally` returns one for the latest read, that decides whether a change is worth another read.
+    pub async fn run<F: Found, Reading: Future<Output = F>, T: Tally>(
         &self,
         read: impl Fn() -> Reading,
         watch: impl Fn(&F) -> Arc<Wakeup>,

@@ -132,16 +132,11 @@ struct Outcome {
 pub struct FlushTimes(Histogram);
 
 impl Flusher {
-    /// Start a pool of one thread, which grows to `max_threads` on demand.
+    /// Start a pool for each of `dirs` data directories. It has one thread, and grows to `max_threads` on demand.
     ///
     /// # Errors
-    /// The first thread cannot be started.
-    pub fn start(max_threads: usize, clock: Arc<dyn Clock>) -> io::Result<Self> {
-        Self::start_pools(1, max_threads, clock)
-    }
-
-    /// As [`Self::start`], with such a pool for each of `dirs` data directories.
-    pub(super) fn start_pools(
+    /// A thread cannot be started.
+    pub fn start(
         dirs: usize,
         max_threads: usize,
         clock: Arc<dyn Clock>,

@@ -125,12 +125,6 @@ impl Partition {
         }
     }
 
-    /// Whether there is something that the leader of epoch `epoch` is told only after [`PartitionManager::sync_followers`].
-    #[deprecated(note = "the replica fetcher decides this itself")]
-    pub fn needs_sync(&self, epoch: LeaderEpoch) -> bool {
-        self.needs_flush(epoch) || self.can_follow(epoch) && self.has_unsaved_start()
-    }
-
     /// Whether the next fetch from the leader of epoch `epoch` has to wait for [`flush_followers`].
     pub fn needs_flush(&self, epoch: LeaderEpoch) -> bool {
         let log = self.lock_log();
@@ -307,17 +301,6 @@ pub fn flush_followers(partitions: &[(Arc<Partition>, LeaderEpoch)]) {
 }
 
 impl PartitionManager {
-    /// Write to disk what these partitions are about to report to the leaders of these epochs, and wait for it. The logs are
-    /// flushed together, and their log start offsets checkpointed in one write. A partition for which this has failed
-    /// still [needs a sync](Partition::needs_sync), unless its log is offline.
-    #[deprecated(
-        note = "the replica fetcher does this itself, and does not wait for the checkpoint"
-    )]
-    pub fn sync_followers(&self, partitions: &[(Arc<Partition>, LeaderEpoch)]) {
-        flush_followers(partitions);
-        self.save_starts(partitions.iter().map(|(partition, _)| partition));
-    }
-
     /// Checkpoint the log start offsets that were taken over from leaders, and delete the segments below them. False if that
     /// has failed.
     pub fn save_starts<'a>(&self, partitions: impl Iterator<Item = &'a Arc<Partition>>) -> bool {

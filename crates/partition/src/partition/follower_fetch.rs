@@ -46,26 +46,14 @@ pub struct FollowerRead {
 }
 
 impl Partition {
-    /// Read for a follower. The outer error is one of reading from `source`; see [`ReadError::needs_disk`].
+    /// Read for a follower that has received the records below `from`, and may still be appending them. The outer error is
+    /// one of reading from `source`; see [`ReadError::needs_disk`].
     ///
     /// # Errors
     /// The errors of [`Self::check_leader`]; UNKNOWN_LEADER_EPOCH or NOT_LEADER_OR_FOLLOWER if the broker has no replica, as
     /// far as this leader knows; OFFSET_OUT_OF_RANGE if the follower has to ask for the offsets of this log;
     /// OFFSET_MOVED_TO_TIERED_STORAGE if it has to start from the remote tier.
     pub fn read_for_follower(
-        &self,
-        query: &FollowerQuery,
-        source: Source,
-    ) -> Result<Result<FollowerRead, ResponseError>, ReadError> {
-        self.read_for_follower_from(query, query.offset, source)
-    }
-
-    /// As [`Self::read_for_follower`], for a follower that has received the records below `from` but is still appending them.
-    ///
-    /// # Errors
-    /// As [`Self::read_for_follower`].
-    #[doc(hidden)]
-    pub fn read_for_follower_from(
         &self,
         query: &FollowerQuery,
         from: Offset,
@@ -132,22 +120,10 @@ impl Partition {
     pub async fn fetch_for_follower(
         self: &Arc<Self>,
         query: FollowerQuery,
-    ) -> Result<FollowerRead, ResponseError> {
-        self.fetch_for_follower_from(query, query.offset).await
-    }
-
-    /// As [`Self::read_for_follower_from`], on a thread that may wait for the disk, if necessary.
-    ///
-    /// # Errors
-    /// As [`Self::read_for_follower`].
-    #[doc(hidden)]
-    pub async fn fetch_for_follower_from(
-        self: &Arc<Self>,
-        query: FollowerQuery,
         from: Offset,
     ) -> Result<FollowerRead, ResponseError> {
         let read = self.without_blocking(move |partition, source| {
-            partition.read_for_follower_from(&query, from, source)
+            partition.read_for_follower(&query, from, source)
         });
         read.await
             .unwrap_or_else(|error| Err(self.report_read_failure(from, &error)))

@@ -68,10 +68,6 @@ pub struct DecisionInputs<'a> {
     pub min_isr: usize,
 }
 
-/// The former name of [`DecisionInputs`].
-#[deprecated(note = "use `DecisionInputs`")]
-pub type Situation<'a> = DecisionInputs<'a>;
-
 /// Where a leader's log stands when it begins to lead, or gets its first follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LeaderOffsets {

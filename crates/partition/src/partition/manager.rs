@@ -159,7 +159,7 @@ impl PartitionManager {
         logs.use_journals(u64::try_from(config.ottla.ottla_journal_bytes).unwrap_or(0));
         let flush_threads = config.thread_counts().flush_threads_per_dir;
         let flusher =
-            Flusher::start_pools(logs.journals().len(), flush_threads, Arc::clone(&clock))?;
+            Flusher::start(logs.journals().len(), flush_threads, Arc::clone(&clock))?;
         telemetry.add(Arc::clone(flusher.times()) as _);
         let max_lag = u64::try_from(config.replication.replica_lag_time_max_ms).unwrap_or(0);
         let (replicas, replica_events) = ReplicaContext::new(

@@ -155,11 +155,6 @@ impl TopicRules {
         }
     }
 
-    /// Whether batches are stored with zstd.
-    #[deprecated(note = "look at `codec`")]
-    pub fn is_zstd(&self) -> bool {
-        matches!(self.codec, TopicCodec::Zstd { .. })
-    }
 }
 
 fn log_config(topic: &TopicConfig, producer_id_expiration_ms: i64) -> LogConfig {

@@ -53,22 +53,11 @@ pub enum Verification {
 }
 
 impl Partition {
-    /// As [`Self::begin_batch_verification`], for records without sequence numbers.
-    #[deprecated(note = "use `begin_batch_verification`")]
-    pub fn begin_verification(
-        &self,
-        id: ProducerId,
-        epoch: ProducerEpoch,
-        bumps_epoch: bool,
-    ) -> Verification {
-        self.begin_batch_verification(id, epoch, Sequence::NONE, bumps_epoch)
-    }
-
     /// Start verification of a transactional batch that begins with sequence `first`. If this returns a guard, the caller
     /// must release it with [`Self::end_verification`].
     ///
     /// `bumps_epoch`: the producer uses a new epoch for each transaction (transaction version 2).
-    pub fn begin_batch_verification(
+    pub fn begin_verification(
         &self,
         id: ProducerId,
         epoch: ProducerEpoch,

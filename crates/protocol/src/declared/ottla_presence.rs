@@ -65,8 +65,7 @@ pub const RESTARTED: i8 = 1;
 pub const INCOMPLETE: i8 = 2;
 /// The log cannot be opened, so its offsets are unknown.
 pub const UNREADABLE: i8 = 3;
-/// Its broker has crashed while the replica could be ahead of its disk, so it may lack committed records. A controller of
-/// 0.2.0 does not elect a replica whose state it does not know.
+/// Its broker has crashed while the replica could be ahead of its disk, so it may lack committed records.
 pub const UNSYNCED: i8 = 4;
 
 apis! {

@@ -239,7 +239,7 @@ impl Cluster {
         let mut builder = Builder::new_current_thread();
         let runtime = builder.enable_time().start_paused(true).build().unwrap();
         let (settings, handle) = (machine.settings.clone(), runtime.handle());
-        let quorum = crate::start_with(settings, self.elections, fs, ledger, port, handle)?;
+        let quorum = crate::start(settings, self.elections, fs, ledger, port, handle)?;
         self.node(node).process = Some(Process {
             quorum,
             runtime,

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use super::ledger::{History, Ledger, Signs};
 use super::{peer, seat};
 use crate::lock::lock;
-use crate::{CallError, Lane, Quorum, Settings, Transport};
+use crate::{CallError, Elections, Lane, Quorum, Settings, Transport};
 
 /// The voters by address, which call each other directly.
 #[derive(Default)]
@@ -51,6 +51,7 @@ impl Voters {
         let transport = Arc::clone(self);
         let voter = crate::start(
             settings,
+            Elections::AfterTimeout,
             Arc::new(OsFs),
             ledger,
             transport,

@@ -42,7 +42,7 @@ use crate::config::{BrokerConfig, Endpoint, SecurityProtocol};
 use crate::lock::lock;
 use crate::metadata::broker_epoch::BrokerEpoch;
 use crate::metadata::cache::MetadataCache;
-use crate::metadata::controller_client::{CallWithGroups, ControllerCall, ControllerClient};
+use crate::metadata::controller_client::ControllerCall;
 use crate::metadata::controller_server::ControllerServer;
 use crate::metadata::error::MetadataError;
 use crate::metadata::image::{ConfigResource, MetadataImage};
@@ -148,7 +148,6 @@ pub struct ClusterMember {
     membership: Membership,
     forwarding: ControllerChannel,
     own: ControllerChannel,
-    calls_with_groups: Option<mpsc::Receiver<CallWithGroups>>,
     node_id: BrokerId,
     clock: Arc<dyn Clock>,
     stop: Shutdown,
@@ -185,16 +184,11 @@ impl fmt::Debug for Membership {
 impl ClusterMember {
     /// Register with the controllers, and read the metadata until they say that this broker has caught up. That takes as
     /// long as there are no controllers.
+    /// If this node has a `voter`, that has joined its quorum, and the broker gets the metadata from it.
     ///
     /// # Errors
     /// See [`JoinError`].
-    #[deprecated(note = "start a broker with `server::RunningBroker`")]
-    pub async fn join(joining: Joining<'_>) -> Result<Self, JoinError> {
-        Self::join_beside(joining, None).await
-    }
-
-    /// As [`Self::join`]. If this node has a `voter`, that has joined its quorum, and the broker gets the metadata from it.
-    pub async fn join_beside(
+    pub async fn join(
         joining: Joining<'_>,
         voter: Option<&ControllerServer>,
     ) -> Result<Self, JoinError> {
@@ -209,7 +203,7 @@ impl ClusterMember {
                 .clone(),
             None => joining.saved_configs(),
         };
-        let client = ClientConfig::for_controllers_with(config, &saved);
+        let client = ClientConfig::for_controllers(config, &saved);
         let client = Arc::new(client.map_err(|error| JoinError::Config(error.to_string()))?);
         let status = Arc::new(MemberStatus::default());
         let [verdict, warning] = [&status, &status].map(Arc::clone);
@@ -295,7 +289,6 @@ impl ClusterMember {
                 channel: Arc::new(channel()),
             },
             forwarding: channel(),
-            calls_with_groups: None,
             own: channel(),
             node_id: config.node_id(),
             clock: Arc::clone(clock),
@@ -359,14 +352,6 @@ impl ClusterMember {
         self.membership.clone()
     }
 
-    /// The same client, whose calls reach the controller with the groups of their requesters.
-    #[doc(hidden)]
-    pub fn forwarding_groups(&mut self, client: ControllerClient) -> ControllerClient {
-        let (client, calls) = client.forwarding_groups();
-        self.calls_with_groups = Some(calls);
-        client
-    }
-
     /// Publish the current image to `publishers`. Then pass `calls` on to the controller, and publish all changes on a new
     /// thread, until the last client of the controller is dropped; the thread closes the metadata log. `on_fatal` is called if
     /// the metadata cannot be applied or stored any more, and the broker has to stop.
@@ -389,7 +374,6 @@ impl ClusterMember {
             cache: Arc::clone(reader.cache()),
             clock: self.clock,
             shutdown: self.shutdown,
-            calls_with_groups: self.calls_with_groups,
         };
         publishers.push(Arc::new(RegistrationTracker {
             node_id: self.node_id,
@@ -458,7 +442,7 @@ pub async fn find_cluster_id(
     health: &Health,
     shutdown: &Shutdown,
 ) -> Result<String, JoinError> {
-    let client = ClientConfig::for_controllers(config);
+    let client = ClientConfig::for_controllers(config, &BTreeMap::new());
     let client = client.map_err(|error| JoinError::Config(error.to_string()))?;
     let fault = Arc::new(Mutex::new(None::<String>));
     let reported = Arc::clone(&fault);

@@ -111,7 +111,7 @@ impl Sender {
                     }
                     previous = Some(connection);
                 }
-                // An older version of Ottla may have been upgraded by the time that it leads.
+                // Apache Kafka's controller may have been replaced by the time that the leader changes.
                 Ok(Ok(connection)) => {
                     drop(connection);
                     if leader.changed().await.is_err() {

@@ -28,7 +28,7 @@ use crate::config::mirror_topic::SOURCE;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::controller::ApiError;
 use crate::metadata::controller_client::{
-    CallWithGroups, ControllerCall, ControllerRequest, ControllerResponse, Requester,
+    ControllerCall, ControllerRequest, ControllerResponse, Requester,
 };
 use crate::shutdown::Shutdown;
 use crate::telemetry::log::Repeats;
@@ -58,7 +58,6 @@ pub(super) struct RemoteController {
     pub(super) clock: Arc<dyn Clock>,
     /// Requested when the broker takes no more requests.
     pub(super) shutdown: Shutdown,
-    pub(super) calls_with_groups: Option<mpsc::Receiver<CallWithGroups>>,
 }
 
 impl RemoteController {
@@ -81,13 +80,7 @@ impl RemoteController {
             sender
         };
         let (forwarding, own) = (queue(self.forwarding), queue(self.own));
-        let mut with_groups = self.calls_with_groups.unwrap_or_else(|| mpsc::channel(1).1);
-        loop {
-            let (call, groups) = tokio::select! {
-                Some(call) = calls.recv() => (call, None),
-                Some((call, groups)) = with_groups.recv() => (call, Some(groups)),
-                else => return,
-            };
+        while let Some(call) = calls.recv().await {
             let reply = call.reply;
             match call.request {
                 ControllerRequest::ShutDownBroker(_) => {
@@ -118,8 +111,8 @@ impl RemoteController {
                     };
                     // A client whose request finds no place, or a queue that has ended, is told to retry.
                     match call.requester {
-                        Some(_) => drop(forwarding.try_send((call, groups))),
-                        None => drop(own.send((call, None)).await),
+                        Some(_) => drop(forwarding.try_send(call)),
+                        None => drop(own.send(call).await),
                     }
                 }
             }
@@ -130,7 +123,7 @@ impl RemoteController {
 /// Send requests one after the other.
 async fn send_all(
     channel: ControllerChannel,
-    mut calls: mpsc::Receiver<(ControllerCall, Option<Arc<str>>)>,
+    mut calls: mpsc::Receiver<ControllerCall>,
     cache: Arc<MetadataCache>,
     clock: Arc<dyn Clock>,
 ) {
@@ -140,11 +133,12 @@ async fn send_all(
         requester: None,
         groups: None,
     };
-    while let Some((call, groups)) = calls.recv().await {
+    while let Some(call) = calls.recv().await {
         if call.reply.is_closed() {
             continue;
         }
-        (sender.requester, sender.groups) = (call.requester, groups);
+        sender.requester = call.requester;
+        sender.groups = call.groups;
         let creates =
             matches!(&call.request, ControllerRequest::CreateTopics(one) if !one.validate_only);
         let mut reply = call.reply;

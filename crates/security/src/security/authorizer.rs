@@ -220,7 +220,7 @@ impl StandardAuthorizer {
         let host = subject.host.to_canonical();
         let resource_type = resource_type as i8;
         subject.holders().any(|holder| {
-            acls.any_pattern_of(resource_type, holder, host, |pattern_type, name, found| {
+            acls.any_pattern(resource_type, holder, host, |pattern_type, name, found| {
                 found.allowed & operation.exact_or_all() != 0
                     && !self.is_denied(
                         &image,
@@ -245,7 +245,7 @@ impl StandardAuthorizer {
         let host = subject.host.to_canonical();
         for holder in subject.holders() {
             let visit = |found, operations| visit(holder, found, operations);
-            acls.for_each_match_of(resource_type, name, holder, host, visit);
+            acls.for_each_match(resource_type, name, holder, host, visit);
         }
         if !acls.denies_groups() {
             return;
@@ -258,7 +258,7 @@ impl StandardAuthorizer {
             visit(Holder::Group(found.user), found, denials);
         };
         for alias in subject.principal.denied_aliases().map(Holder::Group) {
-            acls.for_each_match_of(resource_type, name, alias, host, &mut visit_denials);
+            acls.for_each_match(resource_type, name, alias, host, &mut visit_denials);
         }
         if self
             .unknown_groups

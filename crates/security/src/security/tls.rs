@@ -49,6 +49,6 @@ pub use store::pem::PemError;
 pub(in crate::security) use store::truststore;
 pub use store::{Budget, KeyEntry, KeyStore, KeyStoreError, StoreError};
 #[doc(hidden)]
-pub use store_change::{check_store_change, check_store_change_with};
+pub use store_change::check_store_change;
 pub use trial::TrialCertificates;
 pub use trust_manager::{Reason, Refusal, TrustManager};

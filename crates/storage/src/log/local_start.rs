@@ -46,12 +46,6 @@ impl LogReader {
 
     /// The segments, oldest first. One whose records have no timestamps has the modification time of its file instead.
     pub fn local_segments(&self) -> Result<Vec<SegmentMeta>, ReadError> {
-        self.local_segments_at(Timestamp(i64::MAX))
-    }
-
-    /// As [`Self::local_segments`], for local retention: a segment with a timestamp after `now` also has the modification
-    /// time of its file. Otherwise one such record would keep it and all later ones on the disk (KAFKA-20609).
-    pub fn local_segments_at(&self, now: Timestamp) -> Result<Vec<SegmentMeta>, ReadError> {
         self.retry_if_replaced(|set| {
             let (_, end) = set.active().end(Source::Disk)?;
             let ends = set.all().iter().skip(1).map(|next| next.base());
@@ -60,10 +54,7 @@ impl LogReader {
                     base_offset: segment.base(),
                     end_offset,
                     size: segment.size().into(),
-                    max_timestamp: match segment.newest_timestamp()? {
-                        ahead if ahead > now => segment.log.modified()?,
-                        newest => newest,
-                    },
+                    max_timestamp: segment.newest_timestamp()?,
                 })
             };
             let segments = set.all().iter().zip(ends.chain([end]));
@@ -71,7 +62,9 @@ impl LogReader {
         })
     }
 
-    /// As [`Self::local_segments_at`], but the parts of a split segment count as one.
+    /// The segments for local retention, where the parts of a split segment count as one. A segment with a timestamp after
+    /// `now` has the modification time of its file, so that one such record cannot keep all later ones on the disk
+    /// (KAFKA-20609).
     #[doc(hidden)]
     pub fn whole_local_segments_at(&self, now: Timestamp) -> Result<Vec<SegmentMeta>, ReadError> {
         self.retry_if_replaced(|set| {

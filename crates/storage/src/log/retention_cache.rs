@@ -1,7 +1,7 @@
 //! Caches the first batch of a log between two retention checks, so that a check that finds nothing expired reads
 //! nothing.
 
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Mutex, MutexGuard, Weak};
 
 use ottla_protocol::ids::{Offset, Timestamp};
 

@@ -55,20 +55,11 @@ impl Metric {
 macro_rules! catalogue {
     (
         $( $id:ident $kind:ident $name:literal $(| $alias:literal)* [$($label:literal),*] $help:literal; )*
-        @private
-        $( $private_id:ident $private_kind:ident $private_name:literal $(| $private_alias:literal)* [$($private_label:literal),*] $private_help:literal; )*
     ) => {
         /// A metric.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Name {
             $( #[doc = $help] $id, )*
-        }
-
-        /// A metric that is not in [`Name`]. New metrics go here, because another variant there would break other programs.
-        #[derive(Clone, Copy, Debug)]
-        #[doc(hidden)]
-        pub enum PrivateName {
-            $( #[doc = $private_help] $private_id, )*
         }
 
         /// All metrics, in the order of the output.
@@ -80,30 +71,11 @@ macro_rules! catalogue {
                 labels: &[$($label),*],
                 help: $help,
             }, )*
-            $( Metric {
-                name: $private_name,
-                aliases: &[$($private_alias),*],
-                kind: Kind::$private_kind,
-                labels: &[$($private_label),*],
-                help: $private_help,
-            }, )*
         ];
 
-        /// The names in the order of [`CATALOGUE`], in which further metrics follow them.
+        /// The names in the order of [`CATALOGUE`].
         pub const NAMES: &[Name] = &[$( Name::$id, )*];
     };
-}
-
-impl PrivateName {
-    /// The table entry.
-    pub const fn metric(self) -> &'static Metric {
-        &CATALOGUE[self.index()]
-    }
-
-    /// The position in [`CATALOGUE`].
-    pub(super) const fn index(self) -> usize {
-        NAMES.len() + self as usize
-    }
 }
 
 impl Name {
@@ -355,7 +327,6 @@ catalogue! {
     ProcessStartTime Gauge "process_start_time_seconds" [] "Start time of the process, in seconds since the epoch";
     ProcessThreads Gauge "process_threads" [] "Number of threads";
 
-    @private
     Problems Gauge "ottla_problems" ["kind", "severity", "subject"] "Problems of this kind that the node sees, as the status page and ottla cluster status list them. The subject is a data directory, a listener or a limit, and otherwise empty";
     ConsumerGroupMissedOffsets Gauge "ottla_consumergroup_missed_offsets" ["consumergroup", "topic"] "Offsets deleted by retention or DeleteRecords before the group committed them. The series is absent if there are none, and remains for a day after the group moves on";
     GroupOffsetsOmitted Gauge "ottla_metrics_group_offsets_omitted" [] "Committed offsets that have no series of their own, because ottla.metrics.group.offsets.max is reached. They still count in the sums of their groups";

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::lock::lock;
 use std::sync::{Arc, Mutex};
 
-use super::catalogue::{Name, PrivateName};
+use super::catalogue::Name;
 use super::client_software::ClientSoftware;
 use super::page::Page;
 use super::rate::Rates;
@@ -200,10 +200,10 @@ impl NetworkMetrics {
             self.cold_reads.load(Ordering::Relaxed),
         );
         for (name, bytes) in [
-            (PrivateName::PageCacheHitBytes, &self.hit_bytes),
-            (PrivateName::PageCacheMissBytes, &self.miss_bytes),
+            (Name::PageCacheHitBytes, &self.hit_bytes),
+            (Name::PageCacheMissBytes, &self.miss_bytes),
         ] {
-            page.plain(name.metric(), bytes.get());
+            page.integer(name, &[], bytes.get());
         }
     }
 }

@@ -15,7 +15,7 @@ use metrics::Label;
 use metrics_exporter_prometheus::formatting::{sanitize_label_key, sanitize_label_value};
 use ottla_protocol::ids::Timestamp;
 
-use super::catalogue::{Kind, Metric, Name, PrivateName};
+use super::catalogue::{Kind, Metric, Name};
 use super::histogram::Quantiles;
 use super::limit::WrittenLimit;
 pub(crate) use pieces::Pieces;
@@ -69,10 +69,7 @@ impl Labels {
     /// Formats the labels of `name`. `values` are in the order of the table. In Prometheus an empty value is the same
     /// as no label.
     pub fn of(name: Name, values: &[&str]) -> Self {
-        Self::of_metric(name.metric(), values)
-    }
-
-    fn of_metric(metric: &'static Metric, values: &[&str]) -> Self {
+        let metric = name.metric();
         let mut text = String::new();
         let mut has_names = false;
         for (name, value) in pairs(metric, values) {
@@ -180,21 +177,11 @@ impl Page {
         self.add(name, labels, value, Some(sample));
     }
 
-    /// Adds a counter or gauge without labels.
-    #[doc(hidden)]
-    pub fn plain(&mut self, metric: &Metric, value: u64) {
-        let sample = match metric.kind {
-            Kind::Counter => Sample::Counter(value),
-            Kind::Gauge | Kind::Summary => Sample::Gauge(value as f64),
-        };
-        self.registry.record(metric, "", &[], sample);
-    }
-
     /// Adds a sample of a metric that has a series for each topic, group or client.
     #[doc(hidden)]
-    pub fn labelled(&mut self, name: PrivateName, labels: &[&str], value: i64) {
-        let labels = Labels::of_metric(name.metric(), labels);
-        self.add_series(name.index(), &labels, &value);
+    pub fn labelled(&mut self, name: Name, labels: &[&str], value: i64) {
+        let labels = Labels::of(name, labels);
+        self.add_series(name as usize, &labels, &value);
     }
 
     /// Adds a gauge with a signed value.

@@ -311,14 +311,8 @@ pub struct QuorumSample {
 }
 
 impl QuorumSample {
-    /// Writes the series of the quorum.
-    pub fn write(&self, page: &mut Page) {
-        self.write_with(Recent::default(), page);
-    }
-
-    /// The same for a node that has seen `elections`, ms.
-    #[doc(hidden)]
-    pub fn write_with(&self, elections: Recent, page: &mut Page) {
+    /// Writes the series of the quorum, for a node that has seen `elections`, ms.
+    pub fn write(&self, elections: Recent, page: &mut Page) {
         page.signed(Name::RaftCurrentLeader, &[], i64::from(self.leader));
         page.signed(Name::RaftCurrentVote, &[], i64::from(self.vote));
         page.signed(Name::RaftCurrentEpoch, &[], i64::from(self.epoch));

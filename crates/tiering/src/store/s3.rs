@@ -126,12 +126,7 @@ pub fn bucket(settings: &S3Settings, connector: impl HttpConnector) -> Outcome<A
 }
 
 impl S3 {
-    /// The bucket with these settings. Its thread calls `prepare_thread` first.
-    pub fn new(settings: S3Settings, prepare_thread: fn()) -> Self {
-        Self::with_options(settings, S3Options::default(), prepare_thread)
-    }
-
-    pub(super) fn with_options(
+    pub(super) fn new(
         settings: S3Settings,
         options: S3Options,
         prepare_thread: fn(),

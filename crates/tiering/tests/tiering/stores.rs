@@ -26,7 +26,7 @@ fn options(variables: Pairs<'_>) -> Result<S3Options, SettingsError> {
 fn open(fake: &FakeS3, plugin: Pairs<'_>, variables: Pairs<'_>) -> Arc<dyn Store> {
     let plugin = [plugin, &[("storage.s3.endpoint.url", &fake.endpoint)]].concat();
     let storage = storage("s3://b", &plugin, ENVIRONMENT).unwrap();
-    store::open_with(&storage.location, &options(variables).unwrap(), || {})
+    store::open(&storage.location, &options(variables).unwrap(), || {})
 }
 
 #[test]
@@ -262,7 +262,7 @@ fn a_command_outlasts_more_refusals_than_a_broker_but_asks_once_for_what_is_not_
         ENVIRONMENT,
     );
     let options = S3Options::default().for_command();
-    let store = store::open_with(&storage.unwrap().location, &options, || {});
+    let store = store::open(&storage.unwrap().location, &options, || {});
     let slow_down = Fault::Status(503, "SlowDown");
     fake.state().faults = [
         slow_down,
@@ -365,7 +365,7 @@ fn requests_for_keys(
         &variables,
     );
     let options = options(&variables).unwrap();
-    let store = store::open_with(&storage.unwrap().location, &options, || {});
+    let store = store::open(&storage.unwrap().location, &options, || {});
     drop(store.check(""));
     std::mem::take(&mut fake.state().seen)
 }

@@ -18,7 +18,7 @@ use crate::metadata::controller::{ApiError, RequestedConfig, broker_fault, form_
 use crate::metadata::image::ConfigResourceType;
 use crate::metadata::topic_validation;
 use crate::request::{RequestContext, forwarded};
-use crate::security::tls::check_store_change_with;
+use crate::security::tls::check_store_change;
 use crate::security::{Operation, Principal};
 use crate::telemetry::events::{self, Action, NewEvent};
 use crate::telemetry::log::loggers::{self, LoggerError};
@@ -268,7 +268,7 @@ impl<'a> Preprocess<'a> {
         let may_act_as_node = |it: &Principal| self.broker.authorizer.may_act_as_node(it);
         let now = self.broker.now();
         computation::run_long(|| {
-            check_store_change_with(fixed, current, changes, now, &may_act_as_node)
+            check_store_change(fixed, current, changes, now, &may_act_as_node)
         })
     }
 

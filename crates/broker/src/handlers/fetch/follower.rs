@@ -48,7 +48,7 @@ impl PartitionRead {
         progress: FollowerProgress,
     ) -> Result<Self, ResponseError> {
         let from = progress.read_from.unwrap_or(query.offset);
-        let read = partition.fetch_for_follower_from(query, from).await?;
+        let read = partition.fetch_for_follower(query, from).await?;
         let mut status = PartitionStatus::new(index, read.offsets);
         if read.diverging.is_some() {
             status.diverging_epoch = read.diverging;

@@ -171,7 +171,7 @@ mod tests {
             &TopicConfig::default(),
             &BrokerConfig::default(),
         ));
-        let flusher = Arc::new(Flusher::start(1, Arc::new(SystemClock)).unwrap());
+        let flusher = Arc::new(Flusher::start(1, 1, Arc::new(SystemClock)).unwrap());
         let partitions = Vec::from_iter((0..20).map(|index| {
             let id = TopicPartition {
                 topic: "t".to_owned(),

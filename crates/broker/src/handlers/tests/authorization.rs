@@ -92,7 +92,7 @@ async fn exchange<R: Request>(
 ) -> R::Response {
     let frame = wire::encode_request(version, 1, "test", request).unwrap();
     let mut body = frame.slice(4..);
-    let api = find_for(broker, RequestPrefix::read(&body).unwrap()).unwrap();
+    let api = find(broker, RequestPrefix::read(&body).unwrap()).unwrap();
     wire::decode_request_header(&mut body).unwrap();
     let mut connection = connection("PLAINTEXT", "192.0.2.1:9092");
     connection.principal = Principal::user(user);

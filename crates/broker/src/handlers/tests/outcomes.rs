@@ -157,7 +157,7 @@ async fn send<R: Request>(broker: &Broker, client: &str, version: i16, request: 
     let mut body = encode_request(version, 1, client, request)
         .unwrap()
         .slice(4..);
-    let api = find_for(broker, RequestPrefix::read(&body).unwrap()).unwrap();
+    let api = find(broker, RequestPrefix::read(&body).unwrap()).unwrap();
     wire::decode_request_header(&mut body).unwrap();
     let connection = connection("PLAINTEXT", "192.0.2.1:9092");
     let mut context = context(&connection, api.name);

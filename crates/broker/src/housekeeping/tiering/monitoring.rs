@@ -6,8 +6,7 @@ use std::sync::{Arc, Weak};
 use ottla_tiering::{Host, RemoteLogManager};
 
 use super::{BrokerHost, upkeep};
-use crate::telemetry::catalogue::PrivateName as Name;
-use crate::telemetry::{Collect, Page, Telemetry};
+use crate::telemetry::{Collect, Name, Page, Telemetry};
 
 /// Weak, because the partitions own the telemetry that owns this.
 struct Monitor {
@@ -68,7 +67,7 @@ impl Collect for Monitor {
             (Name::FailingPartitions, status.failing_partitions),
             (Name::InvalidRecords, count(&counters.invalid_records)),
         ] {
-            page.plain(name.metric(), value);
+            page.integer(name, &[], value);
         }
     }
 }

@@ -75,7 +75,7 @@ impl Connection {
         let is_first = previous.is_none();
         let begin = || {
             let handshakes = &self.network.handshakes;
-            handshakes.begin_from(
+            handshakes.begin(
                 self.context.peer_addr.ip(),
                 &self.context.listener,
                 &self.handle,

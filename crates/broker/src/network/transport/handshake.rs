@@ -191,19 +191,11 @@ impl FailedHandshake {
 }
 
 /// Accept a TLS connection on `socket`, within `limit`.
+/// On a listener between nodes, sets `claim` if the client says that it is one.
 ///
 /// # Errors
 /// See [`HandshakeError`].
-pub async fn accept(
-    socket: TcpStream,
-    context: &SslContext,
-    limit: Duration,
-) -> Result<Transport, FailedHandshake> {
-    accept_noting_claim(socket, context, limit, &mut None).await
-}
-
-/// As [`accept`]. On a listener between nodes, sets `claim` if the client says that it is one.
-pub(crate) async fn accept_noting_claim(
+pub(crate) async fn accept(
     socket: TcpStream,
     context: &SslContext,
     limit: Duration,

@@ -1,6 +1,6 @@
 //! The subdirectory `kafka` of a voter's metadata log, with the files that a controller of Apache Kafka gets back.
 //!
-//! From the beginning of a take-over until a controller is active, it has the files that Kafka had left. During a hand-back
+//! From the beginning of a take-over until a controller is active, it has the files that Kafka had left. During a rollback
 //! it has those that were written for Kafka. While they move, its name is `kafka.moving`. The voter's mark in
 //! `quorum-state` is written before the first file moves, and removed after the last one, so Kafka never starts on a part.
 

@@ -1,4 +1,4 @@
-//! Recognizes the Raft files that a rollback without `ottla metadata hand-back` has left behind.
+//! Recognizes the Raft files that a rollback without `ottla metadata rollback` has left behind.
 //!
 //! Up to 0.4.0, only the voter's mark in `quorum-state` kept Apache Kafka from starting, and the start scripts of Strimzi
 //! and Bitnami delete that file. Kafka then continues the metadata log, and ignores the Raft files. A voter that

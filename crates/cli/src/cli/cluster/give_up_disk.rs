@@ -1,4 +1,4 @@
-//! `ottla cluster give-up-disk`: lets a broker go on without a data directory that it has had.
+//! `ottla cluster abandon-log-dir`: lets a broker go on without a data directory that it has had.
 
 use ottla_protocol::declared::ottla_missing_dirs::{OttlaMissingDirsRequest, WaitingReplica};
 use ottla_protocol::messages::BrokerId;

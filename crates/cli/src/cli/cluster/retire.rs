@@ -1,4 +1,4 @@
-//! `ottla cluster retire` and `unregister`: remove a node from the cluster.
+//! `ottla cluster decommission` and `unregister`: remove a node from the cluster.
 //!
 //! A node is drained, removed from the quorum, and unregistered, in this order: a broker of Ottla ends when its voter is removed,
 //! and only a broker that has ended can be unregistered. All steps are checked before the first one begins. Each looks at the
@@ -93,12 +93,12 @@ impl Retirement {
         let is_registered = registered.is_none_or(|ids| ids.contains(&id));
         if drain.is_none() && rest.is_none() && !is_registered {
             return Err(CommandError::Failed(format!(
-                "there is no node {id}: it has been retired already, or the id is wrong. `ottla cluster status` shows the nodes"
+                "there is no node {id}: it has been decommissioned already, or the id is wrong. `ottla cluster status` shows the nodes"
             )));
         }
         if drain.as_ref().is_some_and(|plan| plan.staying.is_empty()) {
             return Err(CommandError::Failed(format!(
-                "no other broker is running that takes replicas: add one before you retire node {id}"
+                "no other broker is running that takes replicas: add one before you decommission node {id}"
             )));
         }
         Ok(Steps {
@@ -149,7 +149,7 @@ impl Retirement {
             ),
             Ok(rest) => return Ok(Some(rest)),
             Err(Needed::OtherIsDown(other)) => format!(
-                "voter {other} is down or behind, so the quorum cannot spare another one. Start node {other}, or retire it first"
+                "voter {other} is down or behind, so the quorum cannot spare another one. Start node {other}, or decommission it first"
             ),
             Err(Needed::NoReserve) => {
                 "without it the quorum would survive no failure. Add a voter first: start a new node that lists itself and the \
@@ -214,7 +214,7 @@ impl Retirement {
             self.drain_again().await?;
         }
         let object = json!({"node": id, "result": "retired"});
-        Ok(report(self.json, &object, &format!("retired node {id}"))?)
+        Ok(report(self.json, &object, &format!("decommissioned node {id}"))?)
     }
 
     /// A broker that is down or too old cannot be cordoned, so new partitions can be put on it for as long as it is registered.

@@ -1,5 +1,7 @@
 //! What `ottla config check` finds out about the connections that a node of a cluster opens to the other nodes.
 
+use std::collections::BTreeMap;
+
 use crate::client::ClientConfig;
 use crate::config::{BrokerConfig, SaslMechanism};
 
@@ -27,13 +29,13 @@ pub(super) fn faults(config: &BrokerConfig) -> Vec<Fault> {
     let mut kinds = vec![(
         "controllers",
         config.controller_listener(),
-        ClientConfig::for_controllers(config),
+        ClientConfig::for_controllers(config, &BTreeMap::new()),
     )];
     if config.is_broker() {
         kinds.push((
             "other brokers",
             config.inter_broker_listener(),
-            ClientConfig::for_brokers(config),
+            ClientConfig::for_brokers(config, &BTreeMap::new()),
         ));
     }
     let faults = kinds

@@ -42,7 +42,7 @@ pub(super) async fn run(
     let mut counts = Vec::new();
     let mut producer = None;
     let write = Box::pin(async {
-        let producer = producer.insert(Producer::new(client, name, Compression::None).await?);
+        let producer = producer.insert(Producer::new(client, name, None, Compression::None).await?);
         records::write(producer, &source.logs, &mut counts).await
     });
     let written = signals::or_interrupted(&shutdown, write).await;

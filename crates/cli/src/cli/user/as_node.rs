@@ -3,6 +3,7 @@
 //! A node of a cluster has a certificate or a password for the controllers, so the command asks them in its name. A single
 //! node has neither, and the command writes to its metadata log while it is stopped.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use ottla_protocol::ResponseError;
@@ -33,7 +34,7 @@ pub(super) fn add(file: PathBuf, new: NewPassword, on_node: RunOnNode) -> Result
     if config.is_single_node() {
         return write(config, new, on_node);
     }
-    let client = ClientConfig::for_controllers(&config)
+    let client = ClientConfig::for_controllers(&config, &BTreeMap::new())
         .map_err(|error| (Exit::Config, error.to_string()))?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

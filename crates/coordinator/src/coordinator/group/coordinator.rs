@@ -244,12 +244,6 @@ impl GroupCoordinator {
         shards.ask(shard, request).await
     }
 
-    /// The configuration of a group: its own configs, and the broker's for the others.
-    #[deprecated(note = "read a group's configs with DescribeConfigs")]
-    pub fn config_of(&self, group: &str) -> DynamicGroupConfig {
-        self.view.group(group).into_owned()
-    }
-
     /// Numbers of shards of this broker that are loading, active and failed.
     pub fn shard_states(&self) -> [usize; 3] {
         let shards = self.shards.active();

@@ -6,7 +6,6 @@
 //! once. Shards that are loading, or too busy to respond in time, are skipped.
 
 mod leaders;
-mod local_lags;
 mod missed_offsets;
 mod polling;
 mod remote_lags;
@@ -22,8 +21,6 @@ use ottla_storage::fs::Source;
 use tokio::time::Instant;
 
 pub use self::leaders::{Leaders, Position};
-#[allow(deprecated)]
-pub use self::local_lags::Lags;
 use super::coordinator::GroupCoordinator;
 use super::message::{GroupRequest, GroupResponse};
 use super::sample::ShardSample;

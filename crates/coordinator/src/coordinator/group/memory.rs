@@ -45,13 +45,13 @@ impl GroupLimits {
         offsets: i64,
     ) -> Self {
         Self {
-            members: MemoryLimit::within(
+            members: MemoryLimit::new(
                 share(StateKind::GroupMembers),
                 "members of groups",
                 "ottla.group.members.memory.bytes",
                 members,
             ),
-            offsets: MemoryLimit::within(
+            offsets: MemoryLimit::new(
                 share(StateKind::GroupOffsets),
                 "groups and offsets",
                 "ottla.group.offsets.memory.bytes",

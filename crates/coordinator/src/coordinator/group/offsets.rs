@@ -28,7 +28,7 @@ use super::open_transactions::OpenTransactions;
 use super::outdated_offsets::{outdated_in, without_outdated};
 use super::records::{GroupRecord, OffsetCommitKey, OffsetCommitValue};
 use super::shard_state::text;
-use super::topics::{NoTopics, Topics};
+use super::topics::Topics;
 use crate::response_budget::ResponseBudget;
 
 /// The memory of a group in a map of offsets, with the first node of its topics, bytes.
@@ -235,18 +235,9 @@ impl Offsets {
         }
     }
 
-    /// Handle OffsetFetch. An unknown group has no offsets, which is not an error.
-    pub fn fetch(
-        &self,
-        request: &OffsetFetchRequestGroup,
-        require_stable: bool,
-        budget: ResponseBudget,
-    ) -> Result<OffsetFetchResponseGroup, ResponseError> {
-        self.fetch_current(&NoTopics, request, require_stable, budget)
-    }
-
-    /// As [`Self::fetch`], but without the offsets that are outdated according to `cluster`.
-    pub(super) fn fetch_current(
+    /// Handle OffsetFetch, without the offsets that are outdated according to `cluster`. An unknown group has no
+    /// offsets, which is not an error.
+    pub(super) fn fetch(
         &self,
         cluster: &dyn Topics,
         request: &OffsetFetchRequestGroup,

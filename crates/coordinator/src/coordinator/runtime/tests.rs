@@ -52,7 +52,7 @@ fn partition_on(fs: &Arc<dyn Fs>) -> Arc<Partition> {
     let log = manager.create(&id, None, LogConfig::default(), now);
     let unflushed = BrokerConfig::with_overrides([("ottla.flush.on.acks.all", "false")]).unwrap();
     let rules = TopicRules::new(&TopicConfig::default(), &unflushed);
-    let flusher = Flusher::start(1, Arc::new(SystemClock)).unwrap();
+    let flusher = Flusher::start(1, 1, Arc::new(SystemClock)).unwrap();
     Partition::new(
         id,
         TopicId::METADATA,
@@ -88,7 +88,7 @@ fn commit(groups: &mut Groups, guard: Option<VerificationGuard>) -> i16 {
 }
 
 fn guard(partition: &Partition) -> VerificationGuard {
-    match partition.begin_batch_verification(
+    match partition.begin_verification(
         PRODUCER.0,
         PRODUCER.1,
         ottla_protocol::ids::Sequence::NONE,

@@ -33,7 +33,7 @@ impl TransactionShard {
         });
         match updated {
             Ok(Some(updated)) => {
-                self.append(id, &updated, |change| AfterAppend::Added(change, reply_to));
+                self.append(id, &updated, |id| AfterAppend::Added(id, reply_to));
             }
             Ok(None) => self.reply(reply_to, TransactionResponse::Done(Ok(()))),
             Err(error) => self.reply(reply_to, TransactionResponse::Done(Err(error))),

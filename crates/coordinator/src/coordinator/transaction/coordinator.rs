@@ -12,7 +12,6 @@ use ottla_protocol::declared::ottla_open_transactions::{
 };
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, ProducerEpoch, ProducerId};
 
-use super::last_epoch::LastEpochShard;
 use super::markers::MarkerWriter;
 use super::memory::TransactionLimits;
 use super::message::{Description, Producer, Task, TransactionRequest, TransactionResponse};
@@ -83,7 +82,7 @@ pub struct TransactionCoordinator {
     dependencies: Dependencies,
     limits: TransactionLimits,
     runtime: tokio::runtime::Handle,
-    shards: CurrentRuntime<LastEpochShard>,
+    shards: CurrentRuntime<TransactionShard>,
     timeouts: Arc<RecentTimeouts>,
     this: Weak<Self>,
 }
@@ -95,22 +94,8 @@ impl TransactionCoordinator {
     }
 
     /// Create a coordinator without shards; [`Self::start`] starts them. Must be called within an async runtime.
-    pub fn new(dependencies: Dependencies) -> Arc<Self> {
-        Self::with_memory(dependencies, i64::MAX)
-    }
-
-    /// The same, with at most `bytes` of memory for transactional ids and their transactions.
-    pub fn with_memory(dependencies: Dependencies, bytes: i64) -> Arc<Self> {
-        Self::with_limits(dependencies, TransactionLimits::new(bytes))
-    }
-
-    /// The same, with the limits on memory that `config` has.
-    #[doc(hidden)]
-    pub fn of(dependencies: Dependencies, config: &BrokerConfig) -> Arc<Self> {
-        Self::with_limits(dependencies, TransactionLimits::of(config))
-    }
-
-    fn with_limits(dependencies: Dependencies, limits: TransactionLimits) -> Arc<Self> {
+    pub fn new(dependencies: Dependencies, config: &BrokerConfig) -> Arc<Self> {
+        let limits = TransactionLimits::of(config);
         let partitions = Arc::clone(&dependencies.partitions);
         let shards = CurrentRuntime::new(TRANSACTIONS_TOPIC, partitions);
         Arc::new_cyclic(|this| Self {
@@ -142,7 +127,7 @@ impl TransactionCoordinator {
         self.shards.active()?.failure()
     }
 
-    fn new_runtime(&self, topic: &Topic) -> CoordinatorRuntime<LastEpochShard> {
+    fn new_runtime(&self, topic: &Topic) -> CoordinatorRuntime<TransactionShard> {
         let Dependencies {
             config,
             max_content,
@@ -171,12 +156,7 @@ impl TransactionCoordinator {
         let new_shard = move || {
             let restore = (cluster.as_ref()).and_then(|it| ClusterRestore::of(&it.load()));
             let shard = TransactionShard::new(Arc::clone(&config), Arc::clone(&level) as _);
-            LastEpochShard(
-                shard
-                    .limited_by(&limits)
-                    .reporting_to(&timeouts)
-                    .after(restore),
-            )
+            shard.limited_by(&limits).reporting_to(&timeouts).after(restore)
         };
         let (shutdown, runtime) = (shutdown.clone(), self.runtime.clone());
         let partitions = topic.partition_count();

@@ -71,8 +71,8 @@ impl TransactionShard {
             metadata.initialize(timeout_ms, expected, now)
         };
         match updated {
-            Ok(updated) => self.append(id, &updated, |change| {
-                AfterAppend::Initialized(change, reply_to)
+            Ok(updated) => self.append(id, &updated, |id| {
+                AfterAppend::Initialized(id, reply_to)
             }),
             Err(error) => self.reply(reply_to, TransactionResponse::Producer(Err(error))),
         }
@@ -99,8 +99,8 @@ impl TransactionShard {
             }
             false => metadata.fenced().prepare(false, 0, ProducerId::NONE, now),
         };
-        self.append(id, &prepared, |change| {
-            AfterAppend::Prepared(change, response)
+        self.append(id, &prepared, |id| {
+            AfterAppend::Prepared(id, response)
         });
     }
 }

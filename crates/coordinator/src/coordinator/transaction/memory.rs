@@ -54,13 +54,13 @@ impl TransactionLimits {
 
     fn within(share: &dyn Fn(StateKind) -> Option<BudgetShare>, bytes: i64) -> Self {
         Self {
-            ids: MemoryLimit::within(
+            ids: MemoryLimit::new(
                 share(StateKind::TransactionalIds),
                 "transactional ids",
                 "three quarters of ottla.transactions.memory.bytes",
                 bytes / 4 * 3,
             ),
-            partitions: MemoryLimit::within(
+            partitions: MemoryLimit::new(
                 share(StateKind::TransactionPartitions),
                 "partitions in transactions",
                 "a quarter of ottla.transactions.memory.bytes",

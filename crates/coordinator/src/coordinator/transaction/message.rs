@@ -138,28 +138,19 @@ pub struct Markers {
     pub partitions: Partitions,
 }
 
-/// How to continue once records are appended.
+/// How to continue once the records of a transactional id are appended.
 #[derive(Debug)]
 pub enum AfterAppend {
     /// Respond to InitProducerId.
-    Initialized(Change, ReplyTo),
+    Initialized(Arc<str>, ReplyTo),
     /// Respond to AddPartitions.
-    Added(Change, ReplyTo),
+    Added(Arc<str>, ReplyTo),
     /// Write the markers of a prepared transaction, and send this response, if there is one, once they are written.
-    Prepared(Change, Option<(ReplyTo, Result<(), ResponseError>)>),
+    Prepared(Arc<str>, Option<(ReplyTo, Result<(), ResponseError>)>),
     /// The transaction is complete.
-    Completed(Change),
+    Completed(Arc<str>),
     /// Expired transactional ids were deleted.
     Expired,
-}
-
-/// A stored change of a transactional id, with the part of it that a `TransactionRecord` does not have.
-#[derive(Debug)]
-pub struct Change {
-    /// Transactional id.
-    pub transactional_id: Arc<str>,
-    /// See [`super::metadata::TransactionMetadata::last_producer_epoch`].
-    pub last_producer_epoch: ProducerEpoch,
 }
 
 /// The error returned to a client whose records could not be appended

@@ -287,6 +287,7 @@ impl TransactionMetadata {
             transaction_start_timestamp_ms: self.started_at.0,
             client_transaction_version: self.client_version,
             next_producer_epoch: -1,
+            last_producer_epoch: self.last_producer_epoch.0,
         };
         TransactionRecord {
             key: TransactionLogKey {
@@ -310,7 +311,7 @@ impl TransactionMetadata {
             previous_producer_id: ProducerId(value.previous_producer_id),
             next_producer_id: ProducerId(value.next_producer_id),
             producer_epoch: ProducerEpoch(value.producer_epoch),
-            last_producer_epoch: ProducerEpoch::NONE,
+            last_producer_epoch: ProducerEpoch(value.last_producer_epoch),
             timeout_ms: value.transaction_timeout_ms,
             state,
             partitions,

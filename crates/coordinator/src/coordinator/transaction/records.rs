@@ -42,6 +42,9 @@ messages! {
         client_transaction_version: i16 [1+, ignorable] tag 2 = 0,
         /// Epoch for `next_producer_id`, or -1; used by two-phase commit (KIP-939).
         next_producer_epoch: i16 [1+] tag 3 = -1,
+        /// The epoch before the last bump, by which a retried InitProducerId is recognized (KAFKA-20357). Ottla 0.3.0
+        /// stored it with a tag that Kafka has not confirmed, so it is read but never written.
+        last_producer_epoch: i16 [1+, ignorable] tag 4 = -1,
     }
 
     /// Partitions of one topic.
@@ -79,11 +82,14 @@ pub struct TransactionRecord {
 
 impl CoordinatorRecord for TransactionRecord {
     fn encode(&self) -> Result<EncodedRecord, EncodeError> {
-        let value = self.value.as_ref();
+        let value = self.value.clone().map(|value| TransactionLogValue {
+            last_producer_epoch: -1,
+            ..value
+        });
         Ok(EncodedRecord {
             key: encode_key(&SCHEMA, &self.key)?,
             value: value
-                .map(|value| encode_value(&SCHEMA, self.version, value))
+                .map(|value| encode_value(&SCHEMA, self.version, &value))
                 .transpose()?,
         })
     }

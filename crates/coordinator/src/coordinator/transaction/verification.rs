@@ -42,7 +42,7 @@ impl TransactionGuard {
     ) -> Self {
         let bumps_epoch = add == AddPartition::Implicit;
         let begun =
-            partition.begin_batch_verification(producer.id, producer.epoch, first, bumps_epoch);
+            partition.begin_verification(producer.id, producer.epoch, first, bumps_epoch);
         Self {
             partition: Arc::clone(partition),
             producer: producer.id,

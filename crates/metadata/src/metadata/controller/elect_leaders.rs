@@ -12,12 +12,8 @@ use crate::metadata::record::MetadataRecord;
 
 impl Controller<'_> {
     /// Handle ElectLeaders. For a request for all partitions, the response leaves out those that need no election.
-    pub fn elect_leaders(&self, request: &ElectLeadersRequest) -> Decision<ElectLeadersResponse> {
-        self.elect_leaders_with(request, None)
-    }
-
-    /// The same. An unclean election takes the longest of the logs that brokers have reported to `heartbeats`.
-    pub(crate) fn elect_leaders_with(
+    /// An unclean election takes the longest of the logs that brokers have reported to `heartbeats`.
+    pub(crate) fn elect_leaders(
         &self,
         request: &ElectLeadersRequest,
         heartbeats: Option<&BrokerHeartbeatManager>,

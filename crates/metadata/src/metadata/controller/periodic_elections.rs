@@ -9,14 +9,9 @@ use super::partition_change::{BrokerEvent, Election};
 use super::{Controller, Decision};
 
 impl Controller<'_> {
-    /// Give the leaderships back to the preferred replicas that are in sync (`auto.leader.rebalance.enable`). Returns the
-    /// number of changed partitions.
-    pub fn elect_preferred_leaders(&self) -> Decision<usize> {
-        self.elect_preferred_leaders_except(&[])
-    }
-
-    /// The same, but these brokers get no leaderships back.
-    pub(crate) fn elect_preferred_leaders_except(&self, excluded: &[BrokerId]) -> Decision<usize> {
+    /// Give the leaderships back to the preferred replicas that are in sync (`auto.leader.rebalance.enable`), except to
+    /// the `excluded` brokers. Returns the number of changed partitions.
+    pub fn elect_preferred_leaders(&self, excluded: &[BrokerId]) -> Decision<usize> {
         let election = Some(Election::Preferred);
         let records = self.changes_where(BrokerEvent::None, election, &|partition, _| {
             let preferred = partition

@@ -58,8 +58,8 @@ impl TokenShares {
             "a 64th of ottla.metadata.memory.bytes",
         );
         Self {
-            of_all: MemoryLimit::new("delegation tokens", of_all, bytes / 8),
-            of_one: MemoryLimit::new("delegation tokens of this user", of_one, bytes / 64),
+            of_all: MemoryLimit::new(None, "delegation tokens", of_all, bytes / 8),
+            of_one: MemoryLimit::new(None, "delegation tokens of this user", of_one, bytes / 64),
             counted: Counted::default(),
         }
     }

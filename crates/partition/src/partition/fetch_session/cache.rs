@@ -66,7 +66,7 @@ impl FetchSessionCache {
             by_id: ArcSwap::default(),
             admission: Mutex::default(),
             partitions: Arc::default(),
-            memory: MemoryLimit::new("fetch sessions", MEMORY_KEY, MAX_BYTES),
+            memory: MemoryLimit::new(None, "fetch sessions", MEMORY_KEY, MAX_BYTES),
             evictions: AtomicU64::new(0),
         }
     }
@@ -76,7 +76,7 @@ impl FetchSessionCache {
         let max = (config.limit(MEMORY_KEY)).map_or(MAX_BYTES, |max| max as i64);
         let share = config.budget_share(StateKind::FetchSessions);
         Self {
-            memory: MemoryLimit::within(share, "fetch sessions", MEMORY_KEY, max),
+            memory: MemoryLimit::new(share, "fetch sessions", MEMORY_KEY, max),
             ..Self::new(&config.network)
         }
     }

@@ -14,7 +14,7 @@ fn session(partitions: i32) -> FetchSession {
         let wanted = FetchPartition::default().with_partition(index);
         cached.put(&FetchTopic::default(), None, &wanted, None);
     }
-    let mut memory = MemoryLimit::new("sessions", "limit", 10_000).reservation();
+    let mut memory = MemoryLimit::new(None, "sessions", "limit", 10_000).reservation();
     memory.set(cached.bytes());
     FetchSession::new(1, false, cached, memory, Duration::ZERO, &Arc::default())
 }

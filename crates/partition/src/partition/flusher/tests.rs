@@ -49,7 +49,7 @@ fn open_with_journal(fs: &Arc<dyn Fs>, bytes: u64) -> Arc<PartitionLog> {
 fn lead(log: Arc<PartitionLog>) -> Arc<Partition> {
     lead_with(
         log,
-        Arc::new(Flusher::start(2, Arc::new(SystemClock)).unwrap()),
+        Arc::new(Flusher::start(1, 2, Arc::new(SystemClock)).unwrap()),
     )
 }
 
@@ -196,7 +196,7 @@ fn the_syncs_before_an_answer_do_not_grow_with_the_partitions() {
         let dir = LogDir::open(Arc::clone(&fs), Path::new("/data")).unwrap();
         let logs = LogManager::find(fs, vec![dir], 1, Timestamp(0)).unwrap();
         logs.use_journals(1 << 20);
-        let flusher = Arc::new(Flusher::start(2, Arc::new(SystemClock)).unwrap());
+        let flusher = Arc::new(Flusher::start(1, 2, Arc::new(SystemClock)).unwrap());
         let create = |index| {
             let (topic, partition) = ("t".to_owned(), PartitionIndex(index));
             let id = TopicPartition { topic, partition };
@@ -233,7 +233,7 @@ fn a_commit_takes_no_lock_of_another_data_directory() {
     let open = |path| LogDir::open(Arc::clone(&fs), Path::new(path)).unwrap();
     let dirs = vec![open("/one"), open("/two")];
     let logs = LogManager::find(Arc::clone(&fs), dirs, 1, Timestamp(0)).unwrap();
-    let flusher = Arc::new(Flusher::start_pools(2, 2, Arc::new(SystemClock)).unwrap());
+    let flusher = Arc::new(Flusher::start(2, 2, Arc::new(SystemClock)).unwrap());
     let partitions = [0, 1].map(|index| {
         let id = TopicPartition {
             topic: "t".to_owned(),

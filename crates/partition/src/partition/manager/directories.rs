@@ -224,7 +224,7 @@ impl PartitionManager {
             self.missing.history.is_replaced(dir, other, named)
         };
         let decide = |log: &TopicPartition, id| self.disposition(log, id);
-        self.logs.resolve_duplicates_with(&decide, &is_replaced)
+        self.logs.resolve_duplicates(&decide, &is_replaced)
     }
 }
 

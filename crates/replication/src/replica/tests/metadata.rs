@@ -338,7 +338,7 @@ impl Metadata {
 
     /// Make the preferred replica the leader, if it is in sync.
     pub(super) fn elect_preferred(&mut self) {
-        self.run(|controller| controller.elect_preferred_leaders());
+        self.run(|controller| controller.elect_preferred_leaders(&[]));
     }
 
     pub(super) fn partition(&self) -> &PartitionRegistration {

@@ -393,7 +393,7 @@ impl Node {
             whole_first_batch: true,
         };
         let from = progress.read_from.unwrap_or(query.offset);
-        let read = (partition.read_for_follower_from(&query, from, Source::Disk)).unwrap()?;
+        let read = (partition.read_for_follower(&query, from, Source::Disk)).unwrap()?;
         let mut data = PartitionData::default()
             .with_high_watermark(read.offsets.high_watermark.0)
             .with_log_start_offset(read.offsets.log_start.0);

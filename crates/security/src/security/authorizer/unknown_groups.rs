@@ -59,7 +59,7 @@ pub(super) fn is_node_on_cluster(
     let mut allowed = 0;
     image
         .acls
-        .for_each_match_of(resource_type, cluster.name(), user, host, |acls, found| {
+        .for_each_match(resource_type, cluster.name(), user, host, |acls, found| {
             if acls.user != WILDCARD {
                 allowed |= found.allowed;
             }

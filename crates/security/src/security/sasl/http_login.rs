@@ -172,27 +172,6 @@ impl HttpLogin {
         Ok(checked?.into())
     }
 
-    /// Who has sent this header, without Kerberos and Strimzi's rules.
-    #[deprecated = "use `authenticate`"]
-    pub fn principal(
-        &self,
-        header: &str,
-        effort: Effort,
-        image: &MetadataImage,
-        now: Timestamp,
-    ) -> Option<Principal> {
-        match Credentials::parse(header)? {
-            Credentials::Basic { user, password } => {
-                self.local_user(&user, &password, effort, image, now)
-            }
-            Credentials::Bearer(message) => {
-                let mut server = OAuthBearerSaslServer::default();
-                self.evaluate(&mut server, &message, now).ok()?
-            }
-            Credentials::Negotiate(_) => None,
-        }
-    }
-
     async fn negotiate(&self, token: &[u8], now: Timestamp) -> Result<HttpClient, HttpLoginError> {
         let acceptor = self.verifiers.kerberos.as_ref();
         let acceptor = acceptor.ok_or(HttpLoginError::Header)?;

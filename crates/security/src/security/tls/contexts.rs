@@ -114,13 +114,8 @@ impl SslContexts {
     }
 
     /// Also keep the certificates of these connections to other nodes up to date. Call this before [`Self::watch`].
-    pub fn add_client(&self, client: Arc<ClientTls>) {
-        self.add_client_of(client, None);
-    }
-
-    /// As [`Self::add_client`]. New certificates are tried at `others` before they are used.
-    #[doc(hidden)]
-    pub fn add_client_of(&self, client: Arc<ClientTls>, others: Option<Arc<dyn OtherNodes>>) {
+    /// New certificates are tried at `others` before they are used.
+    pub fn add_client(&self, client: Arc<ClientTls>, others: Option<Arc<dyn OtherNodes>>) {
         let Some(listener) = client.listener.clone() else {
             return;
         };

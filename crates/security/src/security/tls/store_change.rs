@@ -17,23 +17,11 @@ use crate::security::Principal;
 
 /// Reads the stores of each listener that `changes` name, with the dynamic configs `current` as they would be afterwards.
 /// A change without a value is a deletion.
+/// The principal of the node must stay one that `may_act_as_node`.
 ///
 /// # Errors
 /// The reason why the node with the static configuration `config` would not use them.
 pub fn check_store_change(
-    config: &BrokerConfig,
-    current: &Overrides,
-    changes: &[(&str, Option<&str>)],
-    now: Timestamp,
-) -> Result<(), String> {
-    check_store_change_with(config, current, changes, now, &|_| true)
-}
-
-/// As [`check_store_change`]. The principal of the node must stay one that `may_act_as_node`.
-///
-/// # Errors
-/// Those of [`check_store_change`].
-pub fn check_store_change_with(
     config: &BrokerConfig,
     current: &Overrides,
     changes: &[(&str, Option<&str>)],
@@ -164,8 +152,14 @@ mod tests {
                 Some("no listener http"),
             ),
         ] {
-            let error =
-                check_store_change(&config, &Overrides::new(), &[(name, Some(value))], NOW).err();
+            let error = check_store_change(
+                &config,
+                &Overrides::new(),
+                &[(name, Some(value))],
+                NOW,
+                &|_| true,
+            )
+            .err();
             let is_expected = match (&error, words) {
                 (Some(error), Some(words)) => error.contains(words),
                 (error, words) => error.is_none() && words.is_none(),
@@ -173,7 +167,8 @@ mod tests {
             assert!(is_expected, "{name}={value}: {error:?}");
         }
         let stored = [KEYSTORE, TRUSTSTORE].map(|name| (name.to_owned(), "/missing".to_owned()));
-        let deleted = check_store_change(&config, &stored.into(), &[(KEYSTORE, None)], NOW);
+        let deleted =
+            check_store_change(&config, &stored.into(), &[(KEYSTORE, None)], NOW, &|_| true);
         assert_eq!(deleted, Ok(()));
     }
 
@@ -210,14 +205,17 @@ mod tests {
             let new_ca = (trust.as_str(), Some(new_ca.as_str()));
             let mut current = Overrides::new();
             for (change, words) in [(new_key, "current truststore"), (new_ca, "new truststore")] {
-                let error = check_store_change(&config, &current, &[change], NOW).err();
+                let error = check_store_change(&config, &current, &[change], NOW, &|_| true).err();
                 let is_refused = error.as_ref().is_some_and(|error| error.contains(words));
                 assert_eq!(is_refused, listener != "apps", "{change:?}: {error:?}");
             }
-            let at_once = check_store_change(&config, &current, &[new_key, new_ca], NOW);
+            let at_once = check_store_change(&config, &current, &[new_key, new_ca], NOW, &|_| true);
             assert_eq!(at_once, Ok(()));
             for step in [(trust.as_str(), Some(both.as_str())), new_key, new_ca] {
-                assert_eq!(check_store_change(&config, &current, &[step], NOW), Ok(()));
+                assert_eq!(
+                    check_store_change(&config, &current, &[step], NOW, &|_| true),
+                    Ok(())
+                );
                 current.insert(step.0.to_owned(), step.1.unwrap().to_owned());
             }
         }

@@ -19,18 +19,12 @@ use crate::log_dir::STRAY_SUFFIX;
 
 impl LogManager {
     /// If a partition has several logs, keep the one that `decide` would open and rename the others as strays. Must be
-    /// called before [`Self::load`].
+    /// called before [`Self::load`]. `is_replaced` gets a partition and two data directories, and says whether the log in
+    /// the second has taken the place of that in the first, which is then a stray.
     ///
     /// # Errors
     /// Two logs of a partition belong to its current topic.
-    pub fn resolve_duplicates(&self, decide: &Decide<'_>) -> io::Result<()> {
-        self.resolve_duplicates_with(decide, &|_, _, _| false)
-    }
-
-    /// As [`Self::resolve_duplicates`]. `is_replaced` gets a partition and two data directories, and says whether the log in
-    /// the second has taken the place of that in the first, which is then a stray.
-    #[doc(hidden)]
-    pub fn resolve_duplicates_with(
+    pub fn resolve_duplicates(
         &self,
         decide: &Decide<'_>,
         is_replaced: &dyn Fn(&TopicPartition, usize, usize) -> bool,

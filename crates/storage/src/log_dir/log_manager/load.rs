@@ -77,7 +77,7 @@ impl LogManager {
         now: Timestamp,
     ) -> io::Result<(Self, LoadReport)> {
         let manager = Self::find(fs, dirs, threads, now)?;
-        manager.resolve_duplicates(decide)?;
+        manager.resolve_duplicates(decide, &|_, _, _| false)?;
         let loaded = manager.load(&|_| true, decide, &|_, _| {}, now);
         manager.check_dirs()?;
         Ok((manager, loaded))

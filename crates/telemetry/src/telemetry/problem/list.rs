@@ -14,7 +14,7 @@ use super::{Kind, Problem, Severity, Subject};
 use crate::clock::{Clock, SystemClock};
 use crate::lock::lock;
 use crate::telemetry::Page;
-use crate::telemetry::catalogue::PrivateName;
+use crate::telemetry::catalogue::Name;
 
 /// Maximum number of problems of one kind and severity in the list of a node. Further ones are only counted.
 const PER_KIND: usize = 20;
@@ -167,7 +167,7 @@ impl Problems {
         }
         for ((kind, severity, subject), count) in series {
             page.labelled(
-                PrivateName::Problems,
+                Name::Problems,
                 &[kind.name(), severity.name(), subject],
                 count,
             );

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use ottla_protocol::ids::{Offset, PartitionIndex, Timestamp, TopicId};
 use tokio::time::Instant;
 
-use super::{Leaders, TIMEOUT, sample, sample_shards};
+use super::{Leaders, sample_shards};
 use crate::coordinator::group::coordinator::GroupCoordinator;
 use crate::coordinator::group::sample::GroupView;
 use crate::coordinator::group::steps::step;
@@ -75,25 +75,13 @@ impl Leaders {
             .collect()
     }
 
-    /// Look for missed offsets before any commit of `group` hides them.
-    #[deprecated(note = "it visits all offsets of a shard; use `before_commit_of`")]
-    pub async fn before_commit(&self, coordinator: &GroupCoordinator, group: &str) {
-        if let Some(shard) = coordinator
-            .shard_of(group)
-            .filter(|_| self.has_seen_deletions())
-            && let Some(sample) = sample(coordinator, shard, Instant::now() + TIMEOUT).await
-        {
-            sample.groups.iter().for_each(|group| self.find_gaps(group));
-        }
-    }
-
     fn has_seen_deletions(&self) -> bool {
         (self.partitions.replica_context().deletions).load(Ordering::Acquire) > 0
     }
 
     /// Look for missed offsets before a commit of `group` for these partitions hides them. Only their offsets are read, and
     /// only if a replica on this broker knows of deleted records.
-    pub async fn before_commit_of(
+    pub async fn before_commit(
         self: &Arc<Self>,
         coordinator: &GroupCoordinator,
         group: &str,
@@ -268,7 +256,7 @@ mod tests {
             client_host: "/127.0.0.1".into(),
         };
         let topics = [(topic, Vec::from_iter((0..count).map(|index| (index, 0))))];
-        leaders.before_commit_of(groups, "g", &topics).await;
+        leaders.before_commit(groups, "g", &topics).await;
         let request = || GroupRequest::OffsetCommit(origin.clone(), request.clone());
         while groups.ask("g", request()).await == Err(ResponseError::CoordinatorLoadInProgress) {
             tokio::task::yield_now().await;

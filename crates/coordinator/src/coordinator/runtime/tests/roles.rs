@@ -273,7 +273,7 @@ async fn transactions_follow_the_leadership_of_their_partition() {
         clock: Arc::new(SystemClock),
         shutdown: Shutdown::new(),
         others: None,
-    });
+    }, &crate::config::BrokerConfig::default());
     node.publishers
         .push(Arc::new(Arc::downgrade(&transactions)));
     node.create_topic(TRANSACTIONS_TOPIC, 1);

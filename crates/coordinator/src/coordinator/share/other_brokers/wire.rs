@@ -10,7 +10,7 @@ use ottla_protocol::declared::{
 };
 use ottla_protocol::ids::{BrokerId, TopicId};
 
-use crate::client::Brokers;
+use crate::client::{Brokers, Lane};
 use crate::computation::in_order::InOrder;
 use crate::coordinator::share::message::{
     ShareRequest, ShareResponse, StateError, StateSummary, StateUpdate, StoredState,
@@ -44,7 +44,7 @@ pub(super) async fn call(
                 topics: topics.collect(),
             };
             let answer = brokers
-                .call_share_coordinator(coordinator, &request, $newest)
+                .call(coordinator, Lane::ShareState, &request, $newest)
                 .await;
             answer.map(|response| {
                 let mut responses = HashMap::new();

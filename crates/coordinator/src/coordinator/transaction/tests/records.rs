@@ -2,12 +2,10 @@
 //! `TransactionLogKey` and `TransactionLogValue`); 4.3.1 produces the same bytes.
 
 use crate::coordinator::record::CoordinatorRecord;
-use crate::coordinator::transaction::last_epoch::LastEpochRecord;
 use crate::coordinator::transaction::metadata::TransactionMetadata;
 use crate::coordinator::transaction::records::{
     TransactionLogKey, TransactionLogValue, TransactionPartitions, TransactionRecord,
 };
-use ottla_protocol::ids::ProducerEpoch;
 use ottla_protocol::schema::DecodeError;
 
 const KEY: &str = "0000000574782dc3a9";
@@ -170,17 +168,15 @@ fn invalid_records_are_rejected() {
 #[test]
 fn the_last_epoch_is_not_written() {
     for (version, value, _) in table() {
-        let record = TransactionRecord {
-            key: TransactionLogKey::default(),
-            value: Some(value),
-            version,
+        let encode = |last_producer_epoch| {
+            let record = TransactionRecord {
+                key: TransactionLogKey::default(),
+                value: Some(TransactionLogValue { last_producer_epoch, ..value.clone() }),
+                version,
+            };
+            record.encode().unwrap().value
         };
-        let plain = record.encode().unwrap();
-        let with_epoch = LastEpochRecord {
-            record,
-            last_epoch: ProducerEpoch(7),
-        };
-        assert_eq!(with_epoch.encode().unwrap().value, plain.value);
+        assert_eq!(encode(7), encode(-1));
     }
 }
 
@@ -193,13 +189,12 @@ fn the_last_epoch_of_an_earlier_release_is_read() {
     };
     let plain = record.encode().unwrap();
     let mut value = plain.value.unwrap().to_vec();
-    let decode = |value: &[u8]| LastEpochRecord::decode(&plain.key, Some(value)).unwrap();
+    let decode = |value: &[u8]| TransactionRecord::decode(&plain.key, Some(value)).unwrap().value.unwrap();
     let without = decode(&value);
-    assert_eq!(without.last_epoch, ProducerEpoch::NONE);
+    assert_eq!(without.last_producer_epoch, -1);
     // Replace "no tagged fields" with one field: tag 4, two bytes, epoch 7.
     assert_eq!(value.pop(), Some(0));
     value.extend([1, 4, 2, 0, 7]);
-    let with = decode(&value);
-    assert_eq!(with.last_epoch, ProducerEpoch(7));
-    assert_eq!(with.record, without.record);
+    let expected = TransactionLogValue { last_producer_epoch: 7, ..without };
+    assert_eq!(decode(&value), expected);
 }

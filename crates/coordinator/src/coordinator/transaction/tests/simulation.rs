@@ -168,7 +168,7 @@ impl Simulation {
     fn advance_to(&mut self, time: u64) {
         let ms = time.saturating_sub(self.now());
         let wall = self.world.now.wall.0 + ms as i64;
-        for (_, metadata) in self.world.shard.0.transactions() {
+        for (_, metadata) in self.world.shard.transactions() {
             if metadata.timeout_at().is_some_and(|at| at.0 <= wall) {
                 (self.timed_out).insert((metadata.producer_id, metadata.producer_epoch));
             }
@@ -228,7 +228,7 @@ impl Simulation {
     }
 
     fn check(&mut self) {
-        for (id, metadata) in self.world.shard.0.transactions() {
+        for (id, metadata) in self.world.shard.transactions() {
             assert!(metadata.partitions.is_empty(), "{id} is {metadata:?}");
         }
         let mut visible = vec![Vec::new(); self.transactions.len()];

@@ -92,7 +92,7 @@ fn end(
 }
 
 fn metadata(world: &World) -> TransactionMetadata {
-    world.shard.0.get("id").unwrap().clone()
+    world.shard.get("id").unwrap().clone()
 }
 
 /// A producer with this epoch, reached by initializing it repeatedly.
@@ -438,9 +438,9 @@ fn unused_transactional_ids_expire() {
     let mut world = World::new(2, 1);
     let producer = begin(&mut world);
     world.sleep(7 * 86_400_000 - 3_600_000);
-    assert!(world.shard.0.get("id").is_some());
+    assert!(world.shard.get("id").is_some());
     world.sleep(2 * 3_600_000);
-    assert!(world.shard.0.get("id").is_none());
+    assert!(world.shard.get("id").is_none());
     assert_eq!(
         add(&mut world, &producer, V2),
         Err(Error::InvalidProducerIdMapping)
@@ -455,9 +455,9 @@ fn ids_expire_whose_tombstones_do_not_fit_into_one_batch() {
     for number in 0..40 {
         world.store(&format!("{number:32000}"), &unused);
     }
-    assert_eq!(world.shard.0.transactions().count(), 41);
+    assert_eq!(world.shard.transactions().count(), 41);
     world.sleep(7 * 86_400_000 + 3_600_000);
-    assert_eq!(world.shard.0.transactions().count(), 0);
+    assert_eq!(world.shard.transactions().count(), 0);
 }
 
 /// The producer has its next epoch, or even a new producer id, before the markers are written.

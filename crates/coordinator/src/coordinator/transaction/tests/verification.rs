@@ -20,7 +20,7 @@ fn producer(id: i64, epoch: i16) -> Producer {
 }
 
 fn begin(world: &World, producer: &Producer) -> Verification {
-    world.partitions[0].begin_batch_verification(
+    world.partitions[0].begin_verification(
         producer.id,
         producer.epoch,
         ottla_protocol::ids::Sequence::NONE,

@@ -20,7 +20,7 @@ use crate::coordinator::record::{CoordinatorRecord, EncodedRecord};
 use crate::coordinator::shard::{
     AppendFailure, Deadline, Effect, Now, RecordOrigin, ReplyTo, Shard,
 };
-use crate::coordinator::transaction::last_epoch::{LastEpochRecord, LastEpochShard};
+use crate::coordinator::transaction::records::TransactionRecord;
 use crate::coordinator::transaction::markers::Marker;
 use crate::coordinator::transaction::message::{
     Markers, Producer, Task, TransactionRequest, TransactionResponse,
@@ -43,7 +43,7 @@ pub(super) const TOPIC: &str = "t";
 
 /// A transaction shard and its environment.
 pub(super) struct World {
-    pub(super) shard: LastEpochShard,
+    pub(super) shard: TransactionShard,
     pub(super) now: Now,
     pub(super) log: Vec<EncodedRecord>,
     /// Tasks requested by the shard, for the test to execute.
@@ -51,7 +51,7 @@ pub(super) struct World {
     pub(super) partitions: Vec<Arc<Partition>>,
     /// If set, appends of the shard fail with this error.
     pub(super) append_failure: Option<AppendFailure>,
-    reloaded: LastEpochShard,
+    reloaded: TransactionShard,
     level: i16,
     /// By ticket, each with the length of the log that has to be committed before it is sent.
     pub(super) responses: BTreeMap<u64, (TransactionResponse, usize)>,
@@ -59,16 +59,13 @@ pub(super) struct World {
     pub(super) next_producer_id: i64,
 }
 
-fn shard(level: i16) -> LastEpochShard {
+fn shard(level: i16) -> TransactionShard {
     let config = TransactionConfig {
         max_timeout_ms: 900_000,
         id_expiration_ms: 7 * 86_400_000,
         expiration_check_interval_ms: 3_600_000,
     };
-    LastEpochShard(TransactionShard::new(
-        Arc::new(config),
-        Arc::new(move || level),
-    ))
+    TransactionShard::new(Arc::new(config), Arc::new(move || level))
 }
 
 impl World {
@@ -151,7 +148,7 @@ impl World {
 
     /// As [`Self::restart`], in a cluster that may have been restored from backups.
     pub(super) fn restart_after(&mut self, restore: Option<ClusterRestore>) {
-        self.shard = LastEpochShard(shard(self.level).0.after(restore));
+        self.shard = shard(self.level).after(restore);
         for (at, record) in self.log.iter().enumerate() {
             replay(&mut self.shard, at, record);
         }
@@ -172,11 +169,7 @@ impl World {
 
     /// Append metadata to the log, as a previous coordinator may have left it.
     pub(super) fn store(&mut self, id: &str, metadata: &TransactionMetadata) {
-        let record = LastEpochRecord {
-            record: metadata.to_record(id, 1),
-            last_epoch: metadata.last_producer_epoch,
-        };
-        self.append(&[record]).unwrap();
+        self.append(&[metadata.to_record(id, 1)]).unwrap();
     }
 
     /// Write one marker of a transaction.
@@ -229,7 +222,7 @@ impl World {
         self.check_reload();
     }
 
-    fn append(&mut self, records: &[LastEpochRecord]) -> Result<(), AppendFailure> {
+    fn append(&mut self, records: &[TransactionRecord]) -> Result<(), AppendFailure> {
         assert!(!records.is_empty());
         if let Some(failure) = self.append_failure {
             return Err(failure);
@@ -250,8 +243,8 @@ impl World {
     }
 
     fn check_reload(&self) {
-        let all = |shard: &LastEpochShard| -> BTreeMap<_, _> {
-            let transactions = shard.0.transactions();
+        let all = |shard: &TransactionShard| -> BTreeMap<_, _> {
+            let transactions = shard.transactions();
             let transactions = transactions.map(|(id, metadata)| {
                 let mut metadata = metadata.clone();
                 // These fields are not in the log.
@@ -333,9 +326,9 @@ pub(super) fn indexes(partitions: &Partitions) -> Vec<usize> {
 /// Response to InitProducerId and EndTxn: producer id and epoch.
 pub(super) type ProducerResult = Result<(ProducerId, ProducerEpoch), ResponseError>;
 
-fn replay(shard: &mut LastEpochShard, at: usize, record: &EncodedRecord) {
+fn replay(shard: &mut TransactionShard, at: usize, record: &EncodedRecord) {
     let origin = RecordOrigin::at(Offset(i64::try_from(at).unwrap()));
-    let record = LastEpochRecord::decode(&record.key, record.value.as_deref()).unwrap();
+    let record = TransactionRecord::decode(&record.key, record.value.as_deref()).unwrap();
     shard.replay(origin, record);
 }
 
@@ -365,7 +358,7 @@ fn create_partitions(fs: &Arc<dyn Fs>, count: usize) -> Vec<Arc<Partition>> {
 /// Nothing is flushed in these tests, but a partition requires a flusher.
 fn flusher() -> Arc<Flusher> {
     static FLUSHER: OnceLock<Arc<Flusher>> = OnceLock::new();
-    let start = || Arc::new(Flusher::start(1, Arc::new(SystemClock)).unwrap());
+    let start = || Arc::new(Flusher::start(1, 1, Arc::new(SystemClock)).unwrap());
     Arc::clone(FLUSHER.get_or_init(start))
 }
 

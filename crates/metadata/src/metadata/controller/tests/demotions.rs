@@ -58,7 +58,7 @@ fn elect_preferred(cluster: &mut Cluster) -> i16 {
         .with_topic(TopicName(text("t")))
         .with_partitions(vec![0]);
     let request = ElectLeadersRequest::default().with_topic_partitions(Some(vec![topic]));
-    let response = cluster.run(|it| it.elect_leaders(&request));
+    let response = cluster.run(|it| it.elect_leaders(&request, None));
     response.replica_election_results[0].partition_result[0].error_code
 }
 
@@ -83,7 +83,7 @@ fn no_preferred_election_undoes_a_demotion() {
     set(&mut cluster, "", DEMOTED_BROKERS, "3");
     assert_eq!(reassign(&mut cluster, &[3, 1, 2]), 0);
     assert_eq!(cluster.partition("t", 0).replicas, [3, 1, 2].map(BrokerId));
-    assert_eq!(cluster.run(|it| it.elect_preferred_leaders()), 0);
+    assert_eq!(cluster.run(|it| it.elect_preferred_leaders(&[])), 0);
     let refused = ResponseError::PreferredLeaderNotAvailable.code();
     assert_eq!(elect_preferred(&mut cluster), refused);
     assert_eq!(cluster.partition("t", 0).leader, BrokerId(1));

@@ -16,7 +16,7 @@ fn elect(cluster: &mut Cluster, election: i8, partitions: Option<&[i32]>) -> Vec
     let request = ElectLeadersRequest::default()
         .with_election_type(election)
         .with_topic_partitions(topics);
-    let response = cluster.run(|controller| controller.elect_leaders(&request));
+    let response = cluster.run(|controller| controller.elect_leaders(&request, None));
     assert_eq!(response.error_code, 0);
     let results = response
         .replica_election_results
@@ -99,13 +99,13 @@ fn unknown_election_type_is_rejected() {
     let request = ElectLeadersRequest::default()
         .with_election_type(7)
         .with_topic_partitions(None);
-    let decision = cluster.decide(|controller| controller.elect_leaders(&request));
+    let decision = cluster.decide(|controller| controller.elect_leaders(&request, None));
     assert_eq!(
         (decision.records.len(), decision.response.error_code),
         (0, 42)
     );
     // The election type of an empty request is not validated.
     let request = request.with_topic_partitions(Some(Vec::new()));
-    let decision = cluster.decide(|controller| controller.elect_leaders(&request));
+    let decision = cluster.decide(|controller| controller.elect_leaders(&request, None));
     assert_eq!(decision.response.error_code, 0);
 }

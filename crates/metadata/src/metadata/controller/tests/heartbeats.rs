@@ -475,7 +475,7 @@ fn periodic_elections_choose_preferred_leaders_and_unclean_ones_where_allowed() 
         "the second has an old epoch"
     );
     let elect = |it: &mut Controlled| {
-        let preferred = it.cluster.run(|it| it.elect_preferred_leaders());
+        let preferred = it.cluster.run(|it| it.elect_preferred_leaders(&[]));
         (preferred, it.cluster.run(|it| it.elect_unclean_leaders()))
     };
     assert_eq!(elect(&mut it), (1, 0));
@@ -645,7 +645,7 @@ fn leaders_are_fit_in_random_histories() {
                     it.assign(id, index, random.one_of(&choices));
                 }
                 _ => {
-                    it.cluster.run(|it| it.elect_preferred_leaders());
+                    it.cluster.run(|it| it.elect_preferred_leaders(&[]));
                     it.cluster.run(|it| it.elect_unclean_leaders());
                 }
             }

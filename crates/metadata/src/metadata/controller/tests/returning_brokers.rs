@@ -148,7 +148,7 @@ impl World {
                 ..Default::default()
             };
             self.append(assigned.into());
-            self.cluster.run(|it| it.elect_preferred_leaders());
+            self.cluster.run(|it| it.elect_preferred_leaders(&[]));
         }
     }
 
@@ -157,7 +157,7 @@ impl World {
         let request = ElectLeadersRequest::default()
             .with_election_type(1)
             .with_topic_partitions(None);
-        (self.cluster).run(|it| it.elect_leaders_with(&request, Some(&self.heartbeats)));
+        (self.cluster).run(|it| it.elect_leaders(&request, Some(&self.heartbeats)));
     }
 
     /// The disk of the leader, unless there is none or it has not been fenced yet.

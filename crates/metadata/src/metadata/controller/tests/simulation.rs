@@ -209,7 +209,7 @@ impl Simulation {
             Step::FlushMessages(is_on) => {
                 self.configure(false, FLUSH_MESSAGES, is_on.then_some("1"))
             }
-            Step::Elect => drop(self.world.run(|it, _| it.elect_preferred_leaders())),
+            Step::Elect => drop(self.world.run(|it, _| it.elect_preferred_leaders(&[]))),
             Step::Elr(is_on) => self.set_elr_feature(is_on),
             Step::Unregister(broker) => self.unregister(broker),
             Step::AddDir(broker) => self.add_directory(broker)?,

@@ -133,21 +133,8 @@ impl AclsImage {
         AclsVersion(acls.map_or_else(Weak::new, Arc::downgrade))
     }
 
-    /// Calls `visit` with all ACLs that apply when `user` accesses the resource `name` from `host`. Nothing is allocated.
+    /// Calls `visit` with all ACLs that apply when `holder` accesses the resource `name` from `host`. Nothing is allocated.
     pub fn for_each_match<'a>(
-        &self,
-        resource_type: i8,
-        name: &'a str,
-        user: &'a str,
-        host: IpAddr,
-        visit: impl FnMut(MatchingAcls<'a>, Operations),
-    ) {
-        self.for_each_match_of(resource_type, name, Holder::User(user), host, visit);
-    }
-
-    /// As [`Self::for_each_match`], for a user or a group.
-    #[doc(hidden)]
-    pub fn for_each_match_of<'a>(
         &self,
         resource_type: i8,
         name: &'a str,
@@ -181,21 +168,9 @@ impl AclsImage {
         }
     }
 
-    /// Calls `visit` with pattern type, name and operations of all patterns with ACLs that apply to `user` at `host`, until
-    /// it returns true. Returns whether it did.
+    /// Calls `visit` with pattern type, name and operations of all patterns with ACLs that apply to `holder` at `host`,
+    /// until it returns true. Returns whether it did.
     pub fn any_pattern(
-        &self,
-        resource_type: i8,
-        user: &str,
-        host: IpAddr,
-        visit: impl FnMut(i8, &str, Operations) -> bool,
-    ) -> bool {
-        self.any_pattern_of(resource_type, Holder::User(user), host, visit)
-    }
-
-    /// As [`Self::any_pattern`], for a user or a group.
-    #[doc(hidden)]
-    pub fn any_pattern_of(
         &self,
         resource_type: i8,
         holder: Holder<'_>,

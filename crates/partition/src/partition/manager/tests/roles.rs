@@ -41,6 +41,14 @@ fn block_flushes(node: &Node) -> mpsc::Sender<()> {
     blocker
 }
 
+enum NoTally {}
+
+impl crate::partition::delayed_fetch::Tally for NoTally {
+    async fn may_be_enough(&mut self) -> bool {
+        match *self {}
+    }
+}
+
 /// A read that waits for an error.
 struct Checked(Option<ResponseError>);
 
@@ -100,6 +108,7 @@ async fn requests_that_wait_for_a_partition_fail_when_its_leadership_is_lost() {
             partition.waiters().register(&wakeup);
             wakeup
         },
+        |_, _| None::<NoTally>,
     );
     let change = async { node.elect("t", 2) };
     let ((Checked(error), _), ()) = tokio::join!(fetched, change);

@@ -71,7 +71,7 @@ impl Node {
         let client = ClientTls::of_listener(&config, &Overrides::new(), "INNER");
         let client = Arc::new(client.unwrap());
         let others = Arc::new(Others(Mutex::new(Ok(false)), Mutex::new(false)));
-        contexts.add_client_of(Arc::clone(&client), Some(others.clone()));
+        contexts.add_client(Arc::clone(&client), Some(others.clone()));
         Self {
             dir,
             clock,

@@ -346,7 +346,7 @@ impl Simulation {
         assert!(
             is_retriable || self.has_excuse(call, error),
             "{error} for {call:?}, with {:?}",
-            self.world.shard.0.get(&call.producer.transactional_id)
+            self.world.shard.get(&call.producer.transactional_id)
         );
         is_retriable
     }

@@ -129,7 +129,7 @@ impl Simulation {
 
     /// The producer of a request as the brokers see it.
     pub(super) fn as_seen(&self, producer: &Producer) -> Producer {
-        match self.world.shard.0.get(&producer.transactional_id) {
+        match self.world.shard.get(&producer.transactional_id) {
             Some(current) if self.fault == Fault::Unfenced => Producer {
                 id: current.producer_id,
                 epoch: current.producer_epoch,
@@ -160,7 +160,7 @@ impl Simulation {
             let output = match task {
                 Task::WriteMarkers(markers) => {
                     let id = Arc::clone(&markers.producer.transactional_id);
-                    let decided = self.world.shard.0.get(&id).unwrap().updated_at;
+                    let decided = self.world.shard.get(&id).unwrap().updated_at;
                     Output::Markers(markers, (id, decided))
                 }
                 Task::NewProducerId(producer) => Output::NewProducerId(producer),
