@@ -70,9 +70,8 @@ def prose(page: Path) -> str:
 
 
 def anchors(page: Path) -> set[str]:
-    """The link targets in a page: its headings, and each `<a id="...">` that keeps a heading's former anchor working."""
-    text = prose(page)
-    return {*map(anchor, re.findall(r"^#+ (.*)", text, re.MULTILINE)), *re.findall(r'<a id="([^"]+)"></a>', text)}
+    """The link targets in a page, which are its headings."""
+    return set(map(anchor, re.findall(r"^#+ (.*)", prose(page), re.MULTILINE)))
 
 
 def exists(file: Path, section: str) -> bool:

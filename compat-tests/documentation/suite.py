@@ -40,8 +40,8 @@ PAGES = [page for pattern in ("*.md", "docs/**/*.md", "grafana/*.md", "compat-te
 DATA = {"properties", "", "yaml", "json", "text", "mermaid"}
 # Programs that `clients/in-tests` and `clients/testcontainers` run.
 PROGRAMS = {("testing.md", language) for language in ("python", "go", "java", "js", "csharp")} | {("delay-topics.md", "python")}
-# Its commands need clusters of Apache Kafka, on which `cluster/moving_in` runs them.
-OF_OTHER_SUITE = "moving-in.md"
+# Its commands need clusters of Apache Kafka, on which `cluster/migration` runs them.
+OF_OTHER_SUITE = "migration.md"
 HELP = """If its reader has done something before, put that into compat-tests/documentation/before/{name}.sh, and if it needs what a
 test machine does not have, put its program into ELSEWHERE in compat-tests/documentation/programs.py."""
 
@@ -145,8 +145,8 @@ def links_exist(context: Context) -> None:
     sample = context.temp() / "links.md"
     sample.write_text("# A `b`\n[1](#a-b) [2](#c) [3](links.md#a-b) [4](none.md) [5](https://example.com/x)\n"
                       "```\nRULE:[6](code)\n```\n[7](after.md)\n"
-                      '<a id="old"></a>\n## New\n[8](#old) [9](#new)\n```\n# Comment\n```\n[10](#comment)\n')
-    assert broken_links(sample) == ["#c", "none.md", "after.md", "#comment"]
+                      '## New\n[8](#old) [9](#new)\n```\n# Comment\n```\n[10](#comment)\n')
+    assert broken_links(sample) == ["#c", "none.md", "after.md", "#old", "#comment"]
     wrong = [f"{page.relative_to(REPOSITORY)}: {link}" for page in PAGES for link in broken_links(page)]
     assert not wrong, wrong
 

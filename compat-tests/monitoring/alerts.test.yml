@@ -44,7 +44,7 @@ tests:
             exp_annotations:
               summary: Cluster A has no active controller
               description: Topics cannot be created and partition leaders cannot be elected.
-              runbook: docs/troubleshooting.md#the-quorum-has-no-leader
+              runbook: docs/troubleshooting.md#no-active-controller
   - name: a cluster has a short trouble, and after half an hour lasting ones, each reported once
     interval: 1m
     input_series:
@@ -73,7 +73,7 @@ tests:
             exp_annotations:
               summary: 2 partitions of cluster A have no leader
               description: Clients can neither produce to them nor consume from them.
-              runbook: docs/troubleshooting.md#a-partition-has-no-leader
+              runbook: docs/troubleshooting.md#offline-partitions
       - {eval_time: 20m, alertname: OttlaIsrKeepsShrinking, exp_alerts: []}
       - eval_time: 55m
         alertname: OttlaIsrKeepsShrinking
@@ -82,7 +82,7 @@ tests:
             exp_annotations:
               summary: Followers of a keep falling out of sync
               description: Each time, produce requests with acks=all wait for replica.lag.time.max.ms. Check the followers' disks and network.
-              runbook: docs/troubleshooting.md#replicas-are-out-of-sync
+              runbook: docs/troubleshooting.md#under-replicated-partitions
       - {eval_time: 25m, alertname: OttlaReplicaLagGrows, exp_alerts: []}
       - eval_time: 55m
         alertname: OttlaReplicaLagGrows
@@ -91,7 +91,7 @@ tests:
             exp_annotations:
               summary: A replica on b falls further behind its leader
               description: Its disk is full or slow, or a replication throttle is below the rate of the producers.
-              runbook: docs/troubleshooting.md#replicas-are-out-of-sync
+              runbook: docs/troubleshooting.md#under-replicated-partitions
       - {eval_time: 20m, alertname: OttlaControllerKeepsChanging, exp_alerts: []}
       - eval_time: 55m
         alertname: OttlaControllerKeepsChanging
@@ -100,7 +100,7 @@ tests:
             exp_annotations:
               summary: The controllers of cluster A keep electing a new leader
               description: Check their disks, their memory and the network between them.
-              runbook: docs/troubleshooting.md#the-quorum-has-no-leader
+              runbook: docs/troubleshooting.md#no-active-controller
   - name: a voter is without a leader, first for an election and then for long
     interval: 1m
     input_series:
@@ -115,7 +115,7 @@ tests:
             exp_annotations:
               summary: Voter a takes no part in its quorum
               description: It hears no leader, or its disk is full. Its /readyz and its log show the reason.
-              runbook: docs/troubleshooting.md#the-quorum-has-no-leader
+              runbook: docs/troubleshooting.md#no-active-controller
   - name: two clusters were formatted with one id
     interval: 1m
     input_series:
@@ -177,7 +177,7 @@ tests:
             exp_annotations:
               summary: The 99th percentile of Produce latency on a is 1235 ms
               description: 1 in 100 Produce requests of the last minutes took at least this long.
-              runbook: docs/troubleshooting.md#requests-are-slow
+              runbook: docs/troubleshooting.md#high-latency
       - eval_time: 20m
         alertname: OttlaDiskSpaceLow
         exp_alerts:
@@ -185,7 +185,7 @@ tests:
             exp_annotations:
               summary: /data on a has less than 10% free space
               description: Reduce retention or add disk space before produce requests are rejected.
-              runbook: docs/troubleshooting.md#a-disk-is-full
+              runbook: docs/troubleshooting.md#disk-full
   - name: one limit fills up, one is full for a moment, and one is turned off
     interval: 1m
     input_series:
@@ -227,7 +227,7 @@ tests:
             exp_annotations:
               summary: "/data on a is full, produce requests are rejected"
               description: Free space is below ottla.disk.reserve.bytes. Consumers are not affected. Producers can continue once there is enough space.
-              runbook: docs/troubleshooting.md#a-disk-is-full
+              runbook: docs/troubleshooting.md#disk-full
   - name: a group without members has no slow members
     interval: 1m
     input_series:
@@ -251,7 +251,7 @@ tests:
             exp_annotations:
               summary: The lag of group slow on topic t grows by 1.667 records per second
               description: Its members consume more slowly than producers write. Add members, or look for one that is stuck.
-              runbook: docs/troubleshooting.md#a-group-falls-behind
+              runbook: docs/troubleshooting.md#consumer-lag-grows
       - eval_time: 60m
         alertname: OttlaConsumerGroupEmptyWithLag
         exp_alerts:
@@ -259,7 +259,7 @@ tests:
             exp_annotations:
               summary: 2 groups on a have lost their consumers, and have lag
               description: "`ottla cluster status` names them. Start their consumers, or delete the groups that are no longer needed."
-              runbook: docs/troubleshooting.md#a-group-falls-behind
+              runbook: docs/troubleshooting.md#consumer-lag-grows
   - name: one broker is behind with its copies, and another has lost its store
     interval: 1m
     input_series:
@@ -285,7 +285,7 @@ tests:
             exp_annotations:
               summary: Tiered storage keeps failing for 2 partitions of lost
               description: Their segments or objects are not removed. Its status page has the reason.
-              runbook: docs/troubleshooting.md#the-remote-tier-fails
+              runbook: docs/troubleshooting.md#tiered-storage-errors
       - eval_time: 30m
         alertname: OttlaRemoteCopyStalls
         exp_alerts:
@@ -293,7 +293,7 @@ tests:
             exp_annotations:
               summary: lost copies no segments to the remote tier
               description: They stay on its disk, which can fill. Its status page has the reason.
-              runbook: docs/troubleshooting.md#the-remote-tier-fails
+              runbook: docs/troubleshooting.md#tiered-storage-errors
       - eval_time: 30m
         alertname: OttlaRemoteReadsFail
         exp_alerts:
@@ -301,7 +301,7 @@ tests:
             exp_annotations:
               summary: lost cannot read from the remote tier
               description: Consumers of old records wait. Its status page has the reason.
-              runbook: docs/troubleshooting.md#the-remote-tier-fails
+              runbook: docs/troubleshooting.md#tiered-storage-errors
   - name: the lag of one group is unknown for a moment, and that of another for good
     interval: 1m
     input_series:
@@ -321,7 +321,7 @@ tests:
             exp_annotations:
               summary: b does not know the lag of 1 groups
               description: Their partitions have no leader, or it does not answer this broker. The other alerts for lag miss these topics.
-              runbook: docs/troubleshooting.md#a-group-falls-behind
+              runbook: docs/troubleshooting.md#consumer-lag-grows
   - name: the disk of one broker fills and its threads are busy, and another broker is well
     interval: 1m
     input_series:
@@ -345,7 +345,7 @@ tests:
             exp_annotations:
               summary: /data on busy will be full within a day
               description: Based on its growth in the last six hours.
-              runbook: docs/troubleshooting.md#a-disk-is-full
+              runbook: docs/troubleshooting.md#disk-full
       - eval_time: 60m
         alertname: OttlaWorkersSaturated
         exp_alerts:
@@ -353,7 +353,7 @@ tests:
             exp_annotations:
               summary: Request threads on busy are idle only 10% of the time
               description: Latency will increase with more load. Add CPUs or move partitions.
-              runbook: docs/troubleshooting.md#requests-are-slow
+              runbook: docs/troubleshooting.md#high-latency
   - name: the mirrors of one source fall behind and stop, and another source is away for three minutes
     interval: 1m
     input_series:
@@ -384,7 +384,7 @@ tests:
             exp_annotations:
               summary: 2 partitions on a have stopped mirroring old
               description: They could no longer be exact copies, and keep their records. `ottla mirror status` has the reason.
-              runbook: docs/troubleshooting.md#a-mirror-waits-or-has-stopped
+              runbook: docs/troubleshooting.md#a-mirror-is-waiting-or-stopped
       - eval_time: 5m
         alertname: OttlaMirrorBehind
         exp_alerts: []
@@ -395,7 +395,7 @@ tests:
             exp_annotations:
               summary: A mirror of old on a is 10m 0s behind
               description: The mirror waits, has stopped, or copies too slowly. `ottla mirror status` says which.
-              runbook: docs/troubleshooting.md#a-mirror-waits-or-has-stopped
+              runbook: docs/troubleshooting.md#a-mirror-is-waiting-or-stopped
       - eval_time: 5m
         alertname: OttlaMirrorSyncFailing
         exp_alerts: []
@@ -406,7 +406,7 @@ tests:
             exp_annotations:
               summary: a cannot copy topics, configs or group offsets from old
               description: New partitions are missing here, and groups would read records again after a forced promotion. The broker's log has the reason.
-              runbook: docs/troubleshooting.md#a-mirror-waits-or-has-stopped
+              runbook: docs/troubleshooting.md#a-mirror-is-waiting-or-stopped
   - name: slow and hung disks
     interval: 1m
     input_series:
@@ -425,7 +425,7 @@ tests:
             exp_annotations:
               summary: The disk of /data on a is far slower than the others
               description: The broker stays out of the ISRs that can do without it. `ottla cluster status` has the times. Check the disk.
-              runbook: docs/troubleshooting.md#a-disk-hangs-or-is-slow
+              runbook: docs/troubleshooting.md#hung-or-slow-disk
       - eval_time: 1m
         alertname: OttlaDiskHung
         exp_alerts:
@@ -433,7 +433,7 @@ tests:
             exp_annotations:
               summary: The disk of /data on b hangs
               description: The broker leaves its cluster until the disk answers, if other brokers can take over. Check the disk.
-              runbook: docs/troubleshooting.md#a-disk-hangs-or-is-slow
+              runbook: docs/troubleshooting.md#hung-or-slow-disk
   - name: a wrong clock
     interval: 1m
     input_series:
@@ -452,7 +452,7 @@ tests:
             exp_annotations:
               summary: The clock of a is wrong
               description: Most other brokers disagree with it by ottla_clock_error_seconds. Check its time synchronisation.
-              runbook: docs/troubleshooting.md#a-clock-is-wrong
+              runbook: docs/troubleshooting.md#clock-skew
   - name: the certificates of two nodes expire, which is one alert, and one connection has failed
     interval: 1m
     input_series:
@@ -474,4 +474,4 @@ tests:
             exp_annotations:
               summary: Cluster A has the warning certificate_expiring (SSL)
               description: 2 of its nodes report it. `ottla cluster status` and the status page have the details and the next step.
-              runbook: docs/troubleshooting.md#an-alert-names-a-kind-of-problem
+              runbook: docs/troubleshooting.md#ottlaproblem-or-ottlawarning-fires

@@ -1,5 +1,5 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- An older release of Apache Kafka, from which clusters move in. -->
+  <!-- An older release of Apache Kafka, from which clusters migrate. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>ottla.compat</groupId>
   <artifactId>kafka-4.1</artifactId>

@@ -21,7 +21,7 @@ SUITES = [SUITE]
 LATE = "TooLate: not within 40 s: a leader"
 # The cases that prove what the README promises.
 PROMISES = {
-    "upgrade": "node-by-node", "directory-exchange": "there-and-back", "moving-in": "one-broker-and-rollback",
+    "upgrade": "node-by-node", "directory-exchange": "there-and-back", "migration": "one-broker-and-rollback",
     "kerberos": "a-renewed-keytab-is-taken-at-once", "oauthbearer": "signed-tokens", "security": "confluent-kafka-SASL_SSL-OAUTHBEARER",
     "helm": "the-broker-accepts-the-topics", "power-cuts": "three-nodes", "sequences": "short-sequences",
 }
@@ -193,8 +193,8 @@ def a_change_selects_what_it_can_break(_context: Context) -> None:
                             ("compat-tests/broker/torture/suite.py", "scripts torture")):
         found = changes.touched(paths.split())
         assert sorted(found) == sorted(expected.split()), f"{paths}: {found}"
-    for path, expected in (("compat-tests/clients/logins/kerberos.py", "kerberos"), ("compat-tests/documentation/page.py", "moving-in"),
-                           ("crates/broker/src/server/hand_over/take_over.rs", "moving-in"), ("crates/cli/src/cli/config/move_in.rs", "moving-in"),
+    for path, expected in (("compat-tests/clients/logins/kerberos.py", "kerberos"), ("compat-tests/documentation/page.py", "migration"),
+                           ("crates/broker/src/server/hand_over/take_over.rs", "migration"), ("crates/cli/src/cli/config/move_in.rs", "migration"),
                            ("crates/storage/src/log/shared_flush.rs", "power-cuts"), ("crates/cli/src/cli/log/repair.rs", "power-cuts"),
                            ("crates/broker/src/handlers/share_fetch.rs", "share-groups"), ("crates/cli/src/cli/stand_in/acls.rs", "drop-in-tools"),
                            ("crates/cli/src/cli/quorum.rs", "quorum"), ("crates/quorum/src/lib.rs", "sequences")):

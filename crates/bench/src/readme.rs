@@ -188,7 +188,7 @@ fn section(outcomes: &[Outcome], machine: &str, caveats: &str) -> Result<String>
     };
     let paragraphs = [
         BEGIN.to_owned(),
-        "<a id=\"the-clients-defaults\"></a>\n## Throughput and latency with default client settings".to_owned(),
+        "## Throughput and latency with default client settings".to_owned(),
         wrapped(&format!(
             "Ottla and Apache Kafka {} share all CPUs with the client. Latency is measured at a fixed rate, \
              after the producer has warmed up. Kafka's tools round p99 down to whole milliseconds.",
@@ -207,7 +207,7 @@ fn section(outcomes: &[Outcome], machine: &str, caveats: &str) -> Result<String>
         wrapped(&versus::conditions()),
         versus_table(versus::KAFKA, outcomes),
         measured_on(&[Path::Versus]),
-        "<a id=\"start-and-memory\"></a>\n## Startup time and memory".to_owned(),
+        "## Startup time and memory".to_owned(),
         table(
             &["", "Ottla", "Apache Kafka"],
             &process_rows(start, outcomes),

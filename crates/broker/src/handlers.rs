@@ -314,10 +314,7 @@ fn apis_of(broker: &Broker) -> &'static [Api] {
 /// Look up the API of a request among those that `broker` serves, and check that it supports the request's version.
 ///
 /// ApiVersions is returned for unsupported versions as well, because its handler responds to them.
-pub(crate) fn find(
-    broker: &Broker,
-    prefix: RequestPrefix,
-) -> Result<&'static Api, RequestError> {
+pub(crate) fn find(broker: &Broker, prefix: RequestPrefix) -> Result<&'static Api, RequestError> {
     match find_in(apis_of(broker), prefix) {
         Err(RequestError::UnknownApi(_)) => find_in(own_apis_of(broker), prefix),
         found => found,

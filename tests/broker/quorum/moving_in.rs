@@ -1,5 +1,5 @@
 //! Voters take the directories of Apache Kafka's controllers over, and hand them back. Here a rollback stands in for
-//! Kafka; the suite `moving-in` of `compat-tests` has the real one.
+//! Kafka; the suite `migration` of `compat-tests` has the real one.
 
 use std::collections::BTreeMap;
 use std::thread::sleep;

@@ -15,8 +15,6 @@ const CORNER: &str = "Ottla / Apache Kafka";
 /// Two sides that a table compares.
 struct Comparison {
     title: &'static str,
-    /// The anchor of its heading in 0.3.0, which keeps old links working.
-    anchor: &'static str,
     conditions: &'static str,
     /// Ottla's side and the other one, if the table has the load.
     sides: fn(&Load) -> Option<[&'static str; 2]>,
@@ -25,19 +23,16 @@ struct Comparison {
 const WITH_KAFKA: [Comparison; 3] = [
     Comparison {
         title: "Default broker settings: only Ottla fsyncs",
-        anchor: "the-defaults-ottla-on-disk-apache-kafka-in-the-page-cache",
         conditions: "Ottla acknowledges records once they are on disk, and Kafka once they are in the page cache.",
         sides: |load| load.has_side(CACHED).then_some([DURABLE, KAFKA]),
     },
     Comparison {
         title: "Neither broker fsyncs",
-        anchor: "both-in-the-page-cache",
         conditions: "This is Kafka's default. Ottla runs with `ottla.flush.on.acks.all=false`.",
         sides: |load| Some([load.cached_side(), KAFKA]),
     },
     Comparison {
         title: "Both brokers fsync",
-        anchor: "both-on-disk",
         conditions: "This is Ottla's default. Kafka runs with `flush.messages=1`.",
         sides: |load| {
             load.has_side(KAFKA_FLUSHING)
@@ -50,7 +45,6 @@ pub(super) const FLOOR_TITLE: &str = "Baseline: a minimal durable broker";
 
 const WITH_FLOOR: Comparison = Comparison {
     title: FLOOR_TITLE,
-    anchor: "the-floor",
     conditions: "The baseline does only what a durable broker must do for these clients. One thread checks the CRCs, \
                  appends the batches, writes a write-ahead log, and responds. Without a consumer, it waits up to 0.3 ms \
                  for each of the producer's other in-flight requests, so that they share an fsync. Ottla runs with its \
@@ -90,8 +84,7 @@ impl Comparison {
             "mean ms",
         ];
         Ok(format!(
-            "<a id=\"{}\"></a>\n{level} {}\n\n{}\n\n{}",
-            self.anchor,
+            "{level} {}\n\n{}\n\n{}",
             self.title,
             wrapped(self.conditions),
             table(&head, &rows)

@@ -90,18 +90,21 @@ pub(crate) fn broker_with(metadata: MetadataService, clock: Arc<dyn Clock>) -> B
         Arc::clone(&clock),
         shutdown.clone(),
     ));
-    let transactions = TransactionCoordinator::new(Dependencies {
-        config: Arc::new(transaction_config(&config.transactions)),
-        max_content: usize::MAX,
-        write_timeout: std::time::Duration::from_secs(30),
-        metadata: Arc::clone(&metadata.cache),
-        producer_ids: Arc::clone(&metadata.producer_ids),
-        partitions: Arc::clone(&partitions),
-        groups: Arc::clone(&groups),
-        clock: Arc::clone(&clock),
-        shutdown: shutdown.clone(),
-        others: None,
-    }, &config);
+    let transactions = TransactionCoordinator::new(
+        Dependencies {
+            config: Arc::new(transaction_config(&config.transactions)),
+            max_content: usize::MAX,
+            write_timeout: std::time::Duration::from_secs(30),
+            metadata: Arc::clone(&metadata.cache),
+            producer_ids: Arc::clone(&metadata.producer_ids),
+            partitions: Arc::clone(&partitions),
+            groups: Arc::clone(&groups),
+            clock: Arc::clone(&clock),
+            shutdown: shutdown.clone(),
+            others: None,
+        },
+        &config,
+    );
     let shares = ShareCoordinator::new(share::coordinator::Dependencies {
         max_content: usize::MAX,
         metadata: metadata.clone(),

@@ -290,7 +290,12 @@ mod tests {
 
     fn begin(handshakes: &Arc<Handshakes>, listener: &str) -> (Arc<ConnectionHandle>, Handshake) {
         let connection = Arc::new(ConnectionHandle::new(Instant::now()));
-        let handshake = handshakes.begin(Ipv4Addr::UNSPECIFIED.into(), &listener.into(), &connection, &Arc::default());
+        let handshake = handshakes.begin(
+            Ipv4Addr::UNSPECIFIED.into(),
+            &listener.into(),
+            &connection,
+            &Arc::default(),
+        );
         (connection, handshake)
     }
 

@@ -152,8 +152,7 @@ async fn produce(client: &Client, args: &ProduceArgs) -> Result<Exit, CommandErr
     let format = Format::new(args, topic)?;
     let shutdown = signals::listen()?;
     let codec = args.compression.map(Compression::from);
-    let producer =
-        Producer::new(client, topic, args.partition, codec.unwrap_or_default());
+    let producer = Producer::new(client, topic, args.partition, codec.unwrap_or_default());
     let mut producer = tokio::select! {
         producer = producer => producer?,
         () = shutdown.requested() => {

@@ -195,11 +195,7 @@ impl Brokers {
         Ok(connection)
     }
 
-    async fn connect(
-        &self,
-        broker: BrokerId,
-        lane: Lane,
-    ) -> Result<Arc<Connection>, ClientError> {
+    async fn connect(&self, broker: BrokerId, lane: Lane) -> Result<Arc<Connection>, ClientError> {
         let endpoint = self.endpoint(broker)?;
         let known = lock(&self.open).get(&(broker, lane)).cloned();
         if let Some(known) = known.filter(|known| leads_to(known, &endpoint)) {

@@ -194,9 +194,7 @@ impl GroupShard {
         };
         let result = match error {
             Some(error) => Err(error),
-            None => {
-                (self.offsets).fetch(&*self.shard.topics, request, require_stable, budget)
-            }
+            None => (self.offsets).fetch(&*self.shard.topics, request, require_stable, budget),
         };
         result.unwrap_or_else(|error| {
             OffsetFetchResponseGroup::default()

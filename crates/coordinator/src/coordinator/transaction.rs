@@ -38,8 +38,8 @@ use ottla_protocol::ids::{ProducerId, Timestamp};
 use self::end_txn::EndTxnAction;
 use self::memory::{TransactionLimits, TransactionMemory};
 use self::message::{
-    AfterAppend, Description, Markers, Producer, Task, TransactionRequest,
-    TransactionResponse, append_error,
+    AfterAppend, Description, Markers, Producer, Task, TransactionRequest, TransactionResponse,
+    append_error,
 };
 use self::metadata::{EPOCH_BUMP_LEVEL, TransactionMetadata};
 use self::recent_timeouts::RecentTimeouts;
@@ -199,9 +199,7 @@ impl TransactionShard {
                 let now = self.now.wall;
                 let prepared = metadata.prepare(committed, client_version, next_id, now);
                 let response = Some((reply_to, Ok(())));
-                self.append(id, &prepared, |id| {
-                    AfterAppend::Prepared(id, response)
-                });
+                self.append(id, &prepared, |id| AfterAppend::Prepared(id, response));
             }
             (Ok(_), Some(metadata)) => {
                 let current = (metadata.producer_id, metadata.producer_epoch);
@@ -277,7 +275,6 @@ impl TransactionShard {
             partitions: metadata.partitions.clone(),
         })
     }
-
 }
 
 fn current_producer(id: &Arc<str>, metadata: &TransactionMetadata) -> Producer {

@@ -210,7 +210,13 @@ impl Group {
             types: &[what],
         };
         let settings = self.manager.settings("g");
-        let written = (self.manager).acknowledge(&mut self.manager.writes(), &self.key, member, &[acknowledgement], &settings);
+        let written = (self.manager).acknowledge(
+            &mut self.manager.writes(),
+            &self.key,
+            member,
+            &[acknowledgement],
+            &settings,
+        );
         written.await.unwrap();
     }
 }
@@ -394,7 +400,13 @@ async fn a_reset_of_the_offsets_is_noticed() {
         types: &[AcknowledgeType::Accept],
     };
     let settings = group.manager.settings("g");
-    let written = (group.manager).acknowledge(&mut group.manager.writes(), &group.key, "a", &[acknowledgement], &settings);
+    let written = (group.manager).acknowledge(
+        &mut group.manager.writes(),
+        &group.key,
+        "a",
+        &[acknowledgement],
+        &settings,
+    );
     assert!(written.await.is_err());
     assert_eq!(group.acquire("a", 10).await, [(2, 2, 1)]);
 }

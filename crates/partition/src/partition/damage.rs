@@ -276,7 +276,6 @@ impl Partition {
         let mut here = state.known.range(offsets);
         here.any(|(_, known)| known.outlook == Outlook::NoCopy)
     }
-
 }
 
 /// The offsets of the segment that was examined.

@@ -136,11 +136,7 @@ impl Flusher {
     ///
     /// # Errors
     /// A thread cannot be started.
-    pub fn start(
-        dirs: usize,
-        max_threads: usize,
-        clock: Arc<dyn Clock>,
-    ) -> io::Result<Self> {
+    pub fn start(dirs: usize, max_threads: usize, clock: Arc<dyn Clock>) -> io::Result<Self> {
         let mut flusher = Self {
             pools: Vec::new(),
             times: Arc::default(),

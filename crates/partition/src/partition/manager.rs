@@ -158,8 +158,7 @@ impl PartitionManager {
         let logs = LogManager::find(Arc::clone(&fs), dirs, threads, clock.now())?;
         logs.use_journals(u64::try_from(config.ottla.ottla_journal_bytes).unwrap_or(0));
         let flush_threads = config.thread_counts().flush_threads_per_dir;
-        let flusher =
-            Flusher::start(logs.journals().len(), flush_threads, Arc::clone(&clock))?;
+        let flusher = Flusher::start(logs.journals().len(), flush_threads, Arc::clone(&clock))?;
         telemetry.add(Arc::clone(flusher.times()) as _);
         let max_lag = u64::try_from(config.replication.replica_lag_time_max_ms).unwrap_or(0);
         let (replicas, replica_events) = ReplicaContext::new(

@@ -154,7 +154,6 @@ impl TopicRules {
             ..rules
         }
     }
-
 }
 
 fn log_config(topic: &TopicConfig, producer_id_expiration_ms: i64) -> LogConfig {

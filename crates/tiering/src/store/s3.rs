@@ -126,11 +126,7 @@ pub fn bucket(settings: &S3Settings, connector: impl HttpConnector) -> Outcome<A
 }
 
 impl S3 {
-    pub(super) fn new(
-        settings: S3Settings,
-        options: S3Options,
-        prepare_thread: fn(),
-    ) -> Self {
+    pub(super) fn new(settings: S3Settings, options: S3Options, prepare_thread: fn()) -> Self {
         Self {
             needs_checksums: AtomicBool::new(settings.stores_checksums),
             lacks_bulk_delete: AtomicBool::new(false),

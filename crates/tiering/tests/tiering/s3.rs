@@ -22,7 +22,10 @@ fn bucket_with(timeout_ms: &str) -> (FakeS3, Arc<dyn Store>) {
         ("storage.s3.api.call.attempt.timeout", timeout_ms),
     ];
     let settings = crate::settings::s3(&plugin, &[("AWS_EC2_METADATA_DISABLED", "true")]);
-    (fake, store::open(&Location::S3(settings.unwrap()), &Default::default(), || {}))
+    (
+        fake,
+        store::open(&Location::S3(settings.unwrap()), &Default::default(), || {}),
+    )
 }
 
 fn bucket() -> (FakeS3, Arc<dyn Store>) {
@@ -59,7 +62,11 @@ pub(crate) fn large(parts: u64) -> Vec<u8> {
 #[test]
 fn an_interrupted_backup_in_a_directory_is_not_listed() {
     let dir = tempfile::tempdir().unwrap();
-    let store = store::open(&Location::Directory(dir.path().to_owned()), &Default::default(), || {});
+    let store = store::open(
+        &Location::Directory(dir.path().to_owned()),
+        &Default::default(),
+        || {},
+    );
     let key = "p/_ottla/cluster-1/2026-12-22T22-50-00Z";
     let stopped = store.put(key, Content::Bytes(b"{}"), &|_| Err(StoreError::Closed));
     assert_eq!(stopped, Err(StoreError::Closed));
@@ -77,7 +84,11 @@ fn a_directory_and_a_bucket_do_the_same() {
     let (dir, (_fake, bucket)) = (tempfile::tempdir().unwrap(), bucket());
     let (root, source, bytes) = (dir.path().join("root"), dir.path().join("source"), large(2));
     std::fs::write(&source, &bytes).unwrap();
-    let unmounted = store::open(&Location::Directory(root.clone()), &Default::default(), || {});
+    let unmounted = store::open(
+        &Location::Directory(root.clone()),
+        &Default::default(),
+        || {},
+    );
     assert!(unmounted.check("").is_err() && put(&*unmounted, "a/b", b"x").is_err());
     assert!(unmounted.delete(&["a/b".into()]).is_err());
     std::fs::create_dir(&root).unwrap();
@@ -86,7 +97,11 @@ fn a_directory_and_a_bucket_do_the_same() {
         bytes.len() as u64,
     );
     for store in [
-        store::open(&Location::Directory(root.clone()), &Default::default(), || {}),
+        store::open(
+            &Location::Directory(root.clone()),
+            &Default::default(),
+            || {},
+        ),
         bucket,
     ] {
         let (store, paced) = (&*store, std::cell::RefCell::new(Vec::new()));

@@ -267,9 +267,7 @@ impl<'a> Preprocess<'a> {
         }
         let may_act_as_node = |it: &Principal| self.broker.authorizer.may_act_as_node(it);
         let now = self.broker.now();
-        computation::run_long(|| {
-            check_store_change(fixed, current, changes, now, &may_act_as_node)
-        })
+        computation::run_long(|| check_store_change(fixed, current, changes, now, &may_act_as_node))
     }
 
     /// `RuntimeLoggerManager.applyChangesForResource`.

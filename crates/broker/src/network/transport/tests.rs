@@ -280,7 +280,9 @@ async fn a_client_without_tls_is_known_by_its_client_id() {
     let request = b"\0\0\0\x0e\0\x12\0\0\0\0\0\x01\0\x04shop";
     client.write_all(request).await.unwrap();
     let (socket, _) = server.socket.accept().await.unwrap();
-    let failed = accept(socket, &server.context, LIMIT, &mut None).await.unwrap_err();
+    let failed = accept(socket, &server.context, LIMIT, &mut None)
+        .await
+        .unwrap_err();
     assert_eq!(failed.client_id().as_deref(), Some("shop"));
 }
 
@@ -289,7 +291,13 @@ async fn a_silent_client_is_disconnected() {
     let server = Server::start(&[], &[]).await;
     let _client = server.plain_client().await;
     let (socket, _) = server.socket.accept().await.unwrap();
-    let accepted = accept(socket, &server.context, Duration::from_millis(20), &mut None).await;
+    let accepted = accept(
+        socket,
+        &server.context,
+        Duration::from_millis(20),
+        &mut None,
+    )
+    .await;
     assert!(matches!(
         accepted.unwrap_err().error,
         HandshakeError::TimedOut
@@ -306,7 +314,9 @@ async fn clients_without_tls_read_an_answer_and_the_end() {
         let mut client = server.plain_client().await;
         client.write_all(request).await.unwrap();
         let (socket, _) = server.socket.accept().await.unwrap();
-        let failed = accept(socket, &server.context, LIMIT, &mut None).await.unwrap_err();
+        let failed = accept(socket, &server.context, LIMIT, &mut None)
+            .await
+            .unwrap_err();
         let closed = tokio::spawn(failed.close());
         let mut received = Vec::new();
         client.read_to_end(&mut received).await.unwrap();

@@ -214,7 +214,11 @@ impl Retirement {
             self.drain_again().await?;
         }
         let object = json!({"node": id, "result": "retired"});
-        Ok(report(self.json, &object, &format!("decommissioned node {id}"))?)
+        Ok(report(
+            self.json,
+            &object,
+            &format!("decommissioned node {id}"),
+        )?)
     }
 
     /// A broker that is down or too old cannot be cordoned, so new partitions can be put on it for as long as it is registered.

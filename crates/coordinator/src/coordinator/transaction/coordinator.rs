@@ -156,7 +156,10 @@ impl TransactionCoordinator {
         let new_shard = move || {
             let restore = (cluster.as_ref()).and_then(|it| ClusterRestore::of(&it.load()));
             let shard = TransactionShard::new(Arc::clone(&config), Arc::clone(&level) as _);
-            shard.limited_by(&limits).reporting_to(&timeouts).after(restore)
+            shard
+                .limited_by(&limits)
+                .reporting_to(&timeouts)
+                .after(restore)
         };
         let (shutdown, runtime) = (shutdown.clone(), self.runtime.clone());
         let partitions = topic.partition_count();

@@ -71,9 +71,7 @@ impl TransactionShard {
             metadata.initialize(timeout_ms, expected, now)
         };
         match updated {
-            Ok(updated) => self.append(id, &updated, |id| {
-                AfterAppend::Initialized(id, reply_to)
-            }),
+            Ok(updated) => self.append(id, &updated, |id| AfterAppend::Initialized(id, reply_to)),
             Err(error) => self.reply(reply_to, TransactionResponse::Producer(Err(error))),
         }
     }
@@ -99,9 +97,7 @@ impl TransactionShard {
             }
             false => metadata.fenced().prepare(false, 0, ProducerId::NONE, now),
         };
-        self.append(id, &prepared, |id| {
-            AfterAppend::Prepared(id, response)
-        });
+        self.append(id, &prepared, |id| AfterAppend::Prepared(id, response));
     }
 }
 

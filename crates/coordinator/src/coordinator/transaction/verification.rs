@@ -41,8 +41,7 @@ impl TransactionGuard {
         add: AddPartition,
     ) -> Self {
         let bumps_epoch = add == AddPartition::Implicit;
-        let begun =
-            partition.begin_verification(producer.id, producer.epoch, first, bumps_epoch);
+        let begun = partition.begin_verification(producer.id, producer.epoch, first, bumps_epoch);
         Self {
             partition: Arc::clone(partition),
             producer: producer.id,

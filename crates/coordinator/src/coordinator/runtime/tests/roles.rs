@@ -258,22 +258,25 @@ async fn groups_follow_the_leadership_of_their_partition() {
 async fn transactions_follow_the_leadership_of_their_partition() {
     let (mut node, groups) = start(1);
     let service = crate::metadata::testing::service(&[]);
-    let transactions = TransactionCoordinator::new(Dependencies {
-        config: Arc::new(TransactionConfig {
-            max_timeout_ms: 900_000,
-            id_expiration_ms: 604_800_000,
-            expiration_check_interval_ms: 3_600_000,
-        }),
-        max_content: usize::MAX,
-        write_timeout: std::time::Duration::from_secs(30),
-        metadata: Arc::clone(&service.cache),
-        producer_ids: Arc::clone(&service.producer_ids),
-        partitions: Arc::clone(&node.partitions),
-        groups,
-        clock: Arc::new(SystemClock),
-        shutdown: Shutdown::new(),
-        others: None,
-    }, &crate::config::BrokerConfig::default());
+    let transactions = TransactionCoordinator::new(
+        Dependencies {
+            config: Arc::new(TransactionConfig {
+                max_timeout_ms: 900_000,
+                id_expiration_ms: 604_800_000,
+                expiration_check_interval_ms: 3_600_000,
+            }),
+            max_content: usize::MAX,
+            write_timeout: std::time::Duration::from_secs(30),
+            metadata: Arc::clone(&service.cache),
+            producer_ids: Arc::clone(&service.producer_ids),
+            partitions: Arc::clone(&node.partitions),
+            groups,
+            clock: Arc::new(SystemClock),
+            shutdown: Shutdown::new(),
+            others: None,
+        },
+        &crate::config::BrokerConfig::default(),
+    );
     node.publishers
         .push(Arc::new(Arc::downgrade(&transactions)));
     node.create_topic(TRANSACTIONS_TOPIC, 1);

@@ -171,7 +171,10 @@ fn the_last_epoch_is_not_written() {
         let encode = |last_producer_epoch| {
             let record = TransactionRecord {
                 key: TransactionLogKey::default(),
-                value: Some(TransactionLogValue { last_producer_epoch, ..value.clone() }),
+                value: Some(TransactionLogValue {
+                    last_producer_epoch,
+                    ..value.clone()
+                }),
                 version,
             };
             record.encode().unwrap().value
@@ -189,12 +192,20 @@ fn the_last_epoch_of_an_earlier_release_is_read() {
     };
     let plain = record.encode().unwrap();
     let mut value = plain.value.unwrap().to_vec();
-    let decode = |value: &[u8]| TransactionRecord::decode(&plain.key, Some(value)).unwrap().value.unwrap();
+    let decode = |value: &[u8]| {
+        TransactionRecord::decode(&plain.key, Some(value))
+            .unwrap()
+            .value
+            .unwrap()
+    };
     let without = decode(&value);
     assert_eq!(without.last_producer_epoch, -1);
     // Replace "no tagged fields" with one field: tag 4, two bytes, epoch 7.
     assert_eq!(value.pop(), Some(0));
     value.extend([1, 4, 2, 0, 7]);
-    let expected = TransactionLogValue { last_producer_epoch: 7, ..without };
+    let expected = TransactionLogValue {
+        last_producer_epoch: 7,
+        ..without
+    };
     assert_eq!(decode(&value), expected);
 }

@@ -20,12 +20,12 @@ use crate::coordinator::record::{CoordinatorRecord, EncodedRecord};
 use crate::coordinator::shard::{
     AppendFailure, Deadline, Effect, Now, RecordOrigin, ReplyTo, Shard,
 };
-use crate::coordinator::transaction::records::TransactionRecord;
 use crate::coordinator::transaction::markers::Marker;
 use crate::coordinator::transaction::message::{
     Markers, Producer, Task, TransactionRequest, TransactionResponse,
 };
 use crate::coordinator::transaction::metadata::TransactionMetadata;
+use crate::coordinator::transaction::records::TransactionRecord;
 use crate::coordinator::transaction::state::Partitions;
 use crate::coordinator::transaction::{TransactionConfig, TransactionShard};
 use crate::metadata::controller::restore::ClusterRestore;

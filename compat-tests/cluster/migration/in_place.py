@@ -17,7 +17,7 @@ from harness.waiting import assert_eventually, wait_until
 
 from .machines import APP, NEWEST, PATIENCE_S, Machine, Site, errors_in, lines_of
 
-SUITE = Apart("moving-in", "Apache Kafka 3.6.2, 3.9.1, 4.1.2 and 4.4.0")
+SUITE = Apart("migration", "Apache Kafka 3.6.2, 3.9.1, 4.1.2 and 4.4.0")
 RELEASES = ("3.6", "3.9", "4.1")
 PROGRAM = Path(__file__).with_name("application.py")
 KEYED = "keyed"

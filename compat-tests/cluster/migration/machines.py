@@ -1,4 +1,4 @@
-"""A secured cluster of some release of Apache Kafka, on whose nodes an operator runs the commands of docs/moving-in.md."""
+"""A secured cluster of some release of Apache Kafka, on whose nodes an operator runs the commands of docs/migration.md."""
 
 import base64
 import contextlib
@@ -19,7 +19,7 @@ from harness.context import Context
 from harness.secured import quoted
 from harness.waiting import wait_until
 
-PAGE = tools.ROOT.parent / "docs/moving-in.md"
+PAGE = tools.ROOT.parent / "docs/migration.md"
 NEWEST = "4.4"
 BROKERS = (1, 2, 3)
 PATIENCE_S = 240

@@ -21,7 +21,7 @@ from harness.waiting import assert_eventually, wait_until
 
 from .machines import PATIENCE_S, lines_of
 
-SUITE = Apart("moving-in-logins", "Apache Kafka 4.4.0, aws-msk-iam-sasl-signer-python 1.0.2")
+SUITE = Apart("migration-logins", "Apache Kafka 4.4.0, aws-msk-iam-sasl-signer-python 1.0.2")
 SIGNER = Path(__file__).resolve().parent / "msk-signer"
 CLIENT, SECRET = "ottla-mirror", "client-secret-9f2"
 HANDLERS = "org.apache.kafka.common.security.oauthbearer"

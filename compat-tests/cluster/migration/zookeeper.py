@@ -1,4 +1,4 @@
-"""A cluster that began on ZooKeeper migrates to Ottla and back, by each method of docs/moving-in.md."""
+"""A cluster that began on ZooKeeper migrates to Ottla and back, by each method of docs/migration.md."""
 
 import json
 from datetime import UTC, datetime
@@ -11,7 +11,7 @@ from .in_place import in_use, progresses, roll_back_by_image
 from .machines import PATIENCE_S, lines_of
 from .zookeeper_site import FINALIZED, USER, Migrated
 
-SUITE = Apart("moving-in-zookeeper", "Apache Kafka 3.9.1, ZooKeeper 3.8.4")
+SUITE = Apart("migration-zookeeper", "Apache Kafka 3.9.1, ZooKeeper 3.8.4")
 
 
 @SUITE.case
