@@ -62,6 +62,7 @@ jobs:
           micromamba create --yes --quiet --prefix /opt/tools --channel conda-forge \
             "python=$(cat .python-version)" openjdk=25 maven cmake=4.4
           echo /opt/tools/bin >>"$GITHUB_PATH"
+      - run: .ci/install-maven /opt >>"$GITHUB_PATH"
       - uses: actions/cache/restore@v5
         id: cache
         with:

@@ -33,7 +33,15 @@ jobs:
       - uses: actions/checkout@v5
       - run: >-
           apt-get update && apt-get install --yes --no-install-recommends
-          default-jdk-headless maven npm python3-venv unzip
+          maven python3-venv unzip
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26"
+      - run: .ci/install-maven /opt >>"$GITHUB_PATH"
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup target add x86_64-unknown-linux-musl aarch64-unknown-linux-musl
       - run: cargo install --locked --debug cargo-deb@3.8.0
@@ -153,6 +161,10 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: "26"
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
       - uses: actions/setup-dotnet@v5
         with:
           dotnet-version: "8.0"

@@ -248,7 +248,7 @@ def spring_boot_3_5(context: Context) -> None:
 @LONG.case
 def spring_boot_4(context: Context) -> None:
     """Only the class for KRaft is left, with Spring 7 and JUnit 6."""
-    in_place_of_embedded_kafka(context, "4.2.0", ANY_SPRING | KRAFT_CLASS, "-Pboot-4")
+    in_place_of_embedded_kafka(context, "4.2.1", ANY_SPRING | KRAFT_CLASS, "-Pboot-4")
 
 
 @LONG.case

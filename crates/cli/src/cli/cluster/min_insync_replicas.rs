@@ -1,7 +1,7 @@
 //! Decides how `min.insync.replicas` changes while topics get more replicas. No I/O.
 //!
-//! A partition with fewer replicas than its `min.insync.replicas` needs only all of them. Under the controllers of Apache Kafka
-//! or 0.3.0, it needs more than are in sync as soon as a move adds replicas, and refuses writes with acks=all until these have
+//! A partition with fewer replicas than its `min.insync.replicas` needs only all of them. Under Apache Kafka's controllers,
+//! it needs more than are in sync as soon as a move adds replicas, and refuses writes with acks=all until these have
 //! caught up. So such a topic is *held* at the value that is in effect, and everything is raised only after the moves.
 
 use std::collections::BTreeMap;
