@@ -47,6 +47,7 @@ mod produce_validation;
 mod quorum;
 mod quotas;
 mod refusal_reasons;
+mod releases;
 mod response_size;
 mod restart;
 mod restore;
