@@ -24,8 +24,6 @@ class Checks:
         # The sets of replicas with which each move may end. There are several if a cancel has raced with the end of a move.
         self.targets: dict[Partition, set[frozenset[int]]] = {}
         self.last_states: dict[Partition, State] = {}
-        # The previous release leaves removed replicas in the ELR, until the upgrade repairs that.
-        self.inherits_elr = not nodes.is_upgraded()
 
     def remaining(self, faults: Callable[[], object], seconds: float) -> object:
         """Waits until `faults` returns nothing. If it still does after `seconds`, that is the result."""
@@ -54,7 +52,7 @@ class Checks:
         for partition, state in states.items():
             assert state.leader < 0 or state.leader in state.isr, f"the leader of {partition} is not in the ISR: {state}"
             assert set(state.isr) <= set(state.replicas) - set(state.elr), f"the ISR of {partition} is wrong: {state}"
-            assert self.inherits_elr or not has_stale_elr(state), f"the ELR of {partition} is not a subset of the replicas: {state}"
+            assert not has_stale_elr(state), f"the ELR of {partition} is not a subset of the replicas: {state}"
         return states
 
     def partitions_where(self, holds: Callable[[State], object]) -> list[Partition]:
@@ -97,11 +95,6 @@ class Checks:
         if not self.nodes.is_upgraded():
             # The previous release has known faults with moves that overlap with other steps.
             self.await_sync()
-        elif self.inherits_elr:
-            self.require("the upgrade has left removed replicas in the ELR",
-                         lambda: [state for node in running for state in self.admin.states(node).values() if has_stale_elr(state)],
-                         self.bound_s)
-            self.inherits_elr = False
         if self.targets:
             self.require("moves have not ended at their targets", self.missed_targets, self.bound_s)
 

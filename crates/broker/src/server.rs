@@ -121,23 +121,10 @@ impl RunningBroker {
     pub async fn start(config: BrokerConfig) -> Result<Self, StartError> {
         let (config, clock) = (Arc::new(config), Arc::new(SystemClock));
         let telemetry = Arc::new(Telemetry::new(&config, clock.clone()));
-        Self::start_with(config, telemetry, clock, Shutdown::new()).await
+        Self::start_on(Arc::new(OsFs), config, telemetry, clock, Shutdown::new()).await
     }
 
-    /// Start a broker that stops when `shutdown` is requested; call [`Self::stop`] then.
-    ///
-    /// # Errors
-    /// See [`StartError`].
-    pub async fn start_with(
-        config: Arc<BrokerConfig>,
-        telemetry: Arc<Telemetry>,
-        clock: Arc<dyn Clock>,
-        shutdown: Shutdown,
-    ) -> Result<Self, StartError> {
-        Self::start_on(Arc::new(OsFs), config, telemetry, clock, shutdown).await
-    }
-
-    /// As [`Self::start_with`], on another file system. For tests that simulate disk failures.
+    /// Start a broker on the file system `fs`. It stops when `shutdown` is requested; call [`Self::stop`] then.
     ///
     /// # Errors
     /// See [`StartError`].

@@ -70,7 +70,7 @@ impl MemoryLimit {
         Arc::new(Self::of(share, what, key, max))
     }
 
-    /// As [`Self::within`], for a kind whose size somebody else measures for the budget.
+    /// As [`Self::new`], for a kind whose size somebody else measures for the budget.
     #[doc(hidden)]
     pub fn measured_within(
         share: Option<BudgetShare>,

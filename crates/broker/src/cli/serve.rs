@@ -310,7 +310,8 @@ async fn run_broker(
     launch: Launch,
 ) -> Exit {
     let busy = supervisor::busy();
-    let started = RunningBroker::start_with(
+    let started = RunningBroker::start_on(
+        Arc::new(ottla_storage::OsFs),
         Arc::clone(&config),
         Arc::clone(&telemetry),
         Arc::clone(&clock),

@@ -1,4 +1,4 @@
-//! The requests that a broker refuses under controllers that let the ELR go stale: those of Apache Kafka and of Ottla 0.3.
+//! The requests that a broker refuses under Apache Kafka's controllers, which let the ELR go stale.
 //!
 //! These controllers keep a removed replica in the ELR. If its broker gets a replica again, they can elect that although
 //! it has none of the records. And a change of `min.insync.replicas` clears the ELR and the last known leader even if a

@@ -1,7 +1,7 @@
 //! Keeps a new replica from leading before it has the records, if its broker is still in the ELR from an earlier replica
 //! (`metadata/image/stale_elr.rs`).
 //!
-//! Such a replica counts as incomplete (`losses.rs`) until it is in sync. That is enough for the controllers of Ottla 0.3,
+//! Such a replica counts as incomplete (`losses.rs`) until it is in sync. That is enough for Ottla's controllers,
 //! which compare the logs. Apache Kafka's do not. There the replica reports its directory as lost, so that it is not
 //! elected. If it has been elected already, it stays offline: it takes no writes, and no follower truncates its log to it.
 

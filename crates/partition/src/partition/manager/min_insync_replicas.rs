@@ -1,4 +1,4 @@
-//! The minimum ISR of partitions that are being reassigned, while some nodes are Apache Kafka's or of Ottla 0.3.
+//! The minimum ISR of partitions that are being reassigned, while some nodes are Apache Kafka's.
 //!
 //! These count the new replicas (`leader_state/min_insync_replicas.rs`). A partition with fewer replicas than its
 //! `min.insync.replicas` then refuses writes with acks=all, although all its original replicas are in sync.
@@ -32,7 +32,7 @@ impl PartitionManager {
     }
 
     /// The problem of the partitions that refuse writes only because of their reassignment. Followers report it too,
-    /// because an older leader does not.
+    /// because Apache Kafka's leaders do not.
     pub(super) fn blocked_by_reassignments(&self) -> Option<Problem> {
         let cluster = self.replicas.cluster();
         let mut names = Vec::new();
@@ -57,7 +57,7 @@ impl PartitionManager {
         }
         names.sort();
         let text = "partitions refuse writes with acks=all until their new replicas are in sync";
-        let advice = "Apache Kafka and Ottla 0.3 count new replicas toward min.insync.replicas. Raise the throttle, cancel \
+        let advice = "Apache Kafka counts new replicas toward min.insync.replicas. Raise the throttle, cancel \
                       the reassignment, or lower min.insync.replicas of these topics until it completes.";
         let problem = Problem::new(Kind::UnderMinIsr, Subject::Node, text).with_advice(advice);
         (!names.is_empty()).then(|| problem.with_detail(first_of(&names, LISTED)))
