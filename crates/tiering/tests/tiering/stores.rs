@@ -285,7 +285,7 @@ fn a_command_repeats_a_stalled_request_three_times() {
         ("storage.s3.api.call.attempt.timeout", "1000"),
     ];
     let location = storage("s3://b", &plugin, ENVIRONMENT).unwrap().location;
-    let store = store::open_with(&location, &S3Options::default().for_command(), || {});
+    let store = store::open(&location, &S3Options::default().for_command(), || {});
     fake.state().faults = [[Fault::Hang, Fault::None]; 4].concat().into();
     put(&*store, "k", b"x").unwrap();
     assert_eq!(get(&*store, "k", 0..1).unwrap(), b"x");
