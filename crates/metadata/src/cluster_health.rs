@@ -593,10 +593,7 @@ pub fn named_brokers(ids: &[i32]) -> String {
 
 /// The first [`NAMED`] of `all` things, and how many more there are.
 fn with_rest(named: String, all: usize) -> String {
-    match all.saturating_sub(NAMED) {
-        0 => named,
-        more => format!("{named} and {more} more"),
-    }
+    ottla_text::with_rest(named, all.saturating_sub(NAMED))
 }
 
 #[cfg(test)]

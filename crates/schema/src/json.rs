@@ -33,7 +33,7 @@ pub(crate) fn object<const N: usize>(members: [(&str, Json); N]) -> Json {
 impl Json {
     /// The error names line and column.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let bytes = without_mark(bytes);
+        let bytes = ottla_text::strip_bom(bytes);
         Builder {
             rest: bytes,
             allows_repeats: true,
@@ -44,7 +44,7 @@ impl Json {
     /// As [`Self::parse`], for a value that is to be written. Its numbers can have any size, and a name must not occur
     /// twice, because one of its values would be lost.
     pub(crate) fn parse_value(bytes: &[u8]) -> Result<Self, String> {
-        let bytes = without_mark(bytes);
+        let bytes = ottla_text::strip_bom(bytes);
         serde_json::from_slice::<IgnoredAny>(bytes).map_err(|error| error.to_string())?;
         let builder = || Builder {
             rest: bytes,
@@ -214,10 +214,6 @@ impl std::ops::Index<&str> for Json {
     }
 }
 
-/// Without the byte order mark.
-fn without_mark(bytes: &[u8]) -> &[u8] {
-    bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes)
-}
 
 /// The length of the string at the start of `bytes`, with its quotes.
 pub(crate) fn quoted_len(bytes: &[u8]) -> usize {

@@ -59,7 +59,7 @@ enum Parsed {
 impl Schema {
     /// Parse a schema. `imports` has the name and the text of each schema that it refers to, directly or not.
     pub fn parse(format: Format, text: &str, imports: &[(&str, &str)]) -> Result<Self, Error> {
-        let text = text.trim_start_matches('\u{feff}');
+        let text = ottla_text::trim_bom(text);
         let parsed = match format {
             _ if text.trim().is_empty() => Err("it is empty".into()),
             Format::Avro => Avro::parse(text, imports).map(Parsed::Avro),

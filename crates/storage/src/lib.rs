@@ -102,7 +102,7 @@ pub use log_dir::log_manager::{
 };
 pub use log_dir::meta_properties::MetaProperties;
 pub use log_dir::{LogDir, LogDirError};
-pub use log_dir::{log_manager, meta_properties, properties};
+pub use log_dir::{log_manager, meta_properties};
 pub use segment::offset_index::OffsetPosition;
 pub use segment::time_index::TimestampOffset;
 pub use segment::transaction_index::AbortedTxn;

@@ -21,7 +21,6 @@ use crate::log_dir::meta_properties::{FILE_NAME, MetaProperties, MetaPropertiesE
 pub mod known_dirs;
 pub mod log_manager;
 pub mod meta_properties;
-pub mod properties;
 
 pub use crate::log::dir_name::DirName;
 pub(crate) use crate::log::dir_name::{

@@ -5,6 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Mutex;
 use std::time::Duration;
 
+use ottla_text::first_of;
 use ottla_protocol::declared::ottla_problems::OpenTransaction;
 use ottla_protocol::declared::ottla_status::OffsetStatus;
 use ottla_protocol::ids::{ProducerEpoch, Timestamp};
@@ -16,7 +17,7 @@ use crate::coordinator::transaction::message::Description;
 use crate::coordinator::transaction::state::TransactionState;
 use crate::lock::lock;
 use crate::request::RequestContext;
-use crate::telemetry::events::words::{first_of, rough_span};
+use crate::telemetry::events::words::rough_span;
 use crate::telemetry::problem::{Kind, Problem, Subject, named};
 
 /// Maximum number of transactions in an answer. The oldest are kept.

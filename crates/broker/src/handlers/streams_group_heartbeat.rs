@@ -209,9 +209,5 @@ async fn create_topics(
 fn list<S: AsRef<str>>(names: &[S], separator: &str) -> String {
     let short = |name: &S| name.as_ref().chars().take(MAX_LISTED_LEN).collect();
     let first: Vec<String> = names.iter().take(LISTED).map(short).collect();
-    let first = first.join(separator);
-    match names.len().saturating_sub(LISTED) {
-        0 => first,
-        more => format!("{first} and {more} more"),
-    }
+    ottla_text::with_rest(first.join(separator), names.len().saturating_sub(LISTED))
 }

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use ottla_text::first_of;
 use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_storage::fs::Source;
 use ottla_storage::{CleanError, CleanStats, CleanerLimits, LogCleaner, LogToClean, PartitionLog};
@@ -27,7 +28,7 @@ use crate::lock::lock;
 use crate::partition::Partition;
 use crate::partition::decompressed_limit::DecompressedLimit;
 use crate::partition::manager::PartitionManager;
-use crate::telemetry::events::words::{counted, first_of};
+use crate::telemetry::events::words::counted;
 use crate::telemetry::problem::{Kind, Problem, Problems, Subject};
 use crate::telemetry::{Collect, Name, Page};
 

@@ -3,6 +3,8 @@
 
 use std::sync::{Arc, Mutex};
 
+use ottla_text::first_of;
+
 use super::cluster::Cluster;
 use super::peers::Pending;
 use super::{Pages, deleted_internal_topic, flapping, removed_listeners};
@@ -16,7 +18,6 @@ use crate::metadata::image::acls::DENY;
 use crate::metadata::{internal_topic, topic_validation};
 use crate::security::authorizer::AclParts;
 use crate::telemetry::events::EventLog;
-use crate::telemetry::events::words::first_of;
 use crate::telemetry::problem::mutes::Mutes;
 use crate::telemetry::problem::{Kind, Problem, Problems, Purpose, Severity, Subject, named};
 use crate::telemetry::{Collect, Page};

@@ -1,6 +1,7 @@
 //! Numbers as people read them.
 
-use crate::telemetry::events::words::size;
+use ottla_text::size;
+
 
 /// No line break between a number and its unit.
 const SPACE: char = '\u{a0}';

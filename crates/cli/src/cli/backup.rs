@@ -6,6 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_text::size;
 use clap::{Args, Subcommand};
 use ottla_storage::backup::{Destination, DestinationError, Image, SocketPath, Stored, stopped};
 use ottla_storage::log_dir::in_use;
@@ -14,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::bucket::{Bucket, STAGING, check_is_mounted};
 use super::exit::{Exit, fail};
-use super::progress::{Progress, size};
+use super::progress::Progress;
 use super::{ConfigArgs, data_owner, load, print};
 use crate::clock::{Clock, SystemClock};
 use crate::metadata::format::METADATA_DIR;

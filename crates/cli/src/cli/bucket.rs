@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_text::size;
 use ottla_config::key_name;
 use ottla_protocol::ids::TopicId;
 use ottla_storage::OsFs;
@@ -16,7 +17,7 @@ use serde_json::json;
 use super::backup_metadata::metadata;
 use super::download::Download;
 use super::exit::Exit;
-use super::progress::{Progress, size};
+use super::progress::Progress;
 use crate::config::BrokerConfig;
 use crate::config::remote_storage::s3_options;
 use crate::config::topic::is_tiered;

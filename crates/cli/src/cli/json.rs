@@ -5,7 +5,6 @@
 
 /// Maximum number of objects and arrays within each other.
 const MAX_DEPTH: usize = 256;
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// What is wrong, and at which byte.
 #[derive(Debug, PartialEq, Eq)]
@@ -271,7 +270,7 @@ impl Documents {
         while self.partial.is_empty() {
             let byte = *piece.first()?;
             // Files that were joined have a byte-order mark each.
-            if !is_space(byte) && !BYTE_ORDER_MARK.contains(&byte) {
+            if !is_space(byte) && !ottla_text::BOM.as_bytes().contains(&byte) {
                 break;
             }
             self.lines += u64::from(byte == b'\n');

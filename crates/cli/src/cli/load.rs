@@ -185,7 +185,7 @@ fn environment() -> Vec<(String, String)> {
     as_text(std::env::vars_os().collect())
 }
 
-/// As in a properties file, a value that is not valid UTF-8 is read as ISO-8859-1.
+/// A value that is not valid UTF-8 is read as ISO-8859-1.
 fn as_text(variables: Vec<(OsString, OsString)>) -> Vec<(String, String)> {
     let text = |(name, value): (OsString, OsString)| {
         let latin1 = |value: OsString| {

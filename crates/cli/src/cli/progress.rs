@@ -6,6 +6,8 @@ use std::io::{Write, stderr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use ottla_text::size;
+
 use super::surroundings::is_terminal;
 use crate::clock::{Clock, SystemClock};
 
@@ -102,22 +104,6 @@ fn line(records: u64, bytes: u64, elapsed: Duration, share: Option<(u64, u64)>) 
     line
 }
 
-/// A number of bytes in decimal units.
-pub(super) fn size(bytes: f64) -> String {
-    const UNITS: [&str; 4] = ["kB", "MB", "GB", "TB"];
-    let mut value = bytes / 1000.0;
-    let mut units = UNITS.iter();
-    let mut unit = "kB";
-    while let Some(next) = units.next() {
-        unit = next;
-        if value < 1000.0 || units.len() == 0 {
-            break;
-        }
-        value /= 1000.0;
-    }
-    format!("{value:.1} {unit}")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -129,7 +115,6 @@ mod tests {
             line(1234, 5_600_000, 2 * second, Some((1, 3))),
             "1234 records, 5.6 MB, 2.8 MB/s, 33 %"
         );
-        assert_eq!(line(0, 999, second, None), "1.0 kB, 1.0 kB/s");
-        assert_eq!(size(3.2e15), "3200.0 TB");
+        assert_eq!(line(0, 999, second, None), "999 B, 999 B/s");
     }
 }

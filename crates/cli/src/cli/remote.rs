@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ottla_text::size;
 use clap::Subcommand;
 use ottla_storage::backup::restored;
 use ottla_storage::{MetaProperties, meta_properties};
@@ -18,7 +19,6 @@ use self::metadata_topic::MetadataTopic;
 use super::bucket::check_is_mounted;
 use super::connect::{Common, ConnectArgs};
 use super::exit::{Exit, fail};
-use super::progress::size;
 use super::{ConfigArgs, data_owner, load, print};
 use crate::clock::{Clock, SystemClock};
 use crate::config::BrokerConfig;

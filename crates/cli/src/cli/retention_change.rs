@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_text::first_of;
 use ottla_config::key_name;
 use ottla_protocol::ids::TopicPartition;
 use ottla_protocol::messages::DescribeConfigsRequest;
@@ -15,7 +16,7 @@ use super::log_dirs;
 use super::place::{self, Place, Readers};
 use super::visibility;
 use crate::client::{Client, ClientError, Connection, Selection, check, is_unknown};
-use crate::telemetry::events::words::{counted, first_of};
+use crate::telemetry::events::words::counted;
 pub(super) use limits::Alteration;
 use limits::{COARSE_KEYS, KEYS, Limits};
 

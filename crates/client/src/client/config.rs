@@ -7,7 +7,6 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_storage::properties;
 use thiserror::Error;
 
 use super::address::Address;
@@ -119,7 +118,7 @@ impl ClientConfig {
 
     /// Whether the content of a properties file gives a value to one of `keys`.
     pub fn file_sets_any(file: &[u8], keys: &[&str]) -> bool {
-        let entries = properties::parse(&librdkafka::escaped(file)).unwrap_or_default();
+        let entries = librdkafka::parse(file).unwrap_or_default();
         let mut set = entries.iter().filter(|it| !it.value.trim().is_empty());
         set.any(|it| keys.contains(&&*it.key))
     }
@@ -222,8 +221,7 @@ fn texts(
     system: &SystemProperties,
     lookup: &Lookup<'_>,
 ) -> Result<Texts, ConfigFileError> {
-    let file = librdkafka::escaped(file);
-    let entries = properties::parse(&file).map_err(|error| ConfigFileError(error.to_string()))?;
+    let entries = librdkafka::parse(file).map_err(|error| ConfigFileError(error.to_string()))?;
     let written = entries
         .iter()
         .map(|entry| (&*entry.key, &*entry.value))

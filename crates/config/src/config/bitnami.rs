@@ -86,8 +86,8 @@ pub(super) fn environment(input: &Input<'_>, findings: &mut Vec<Finding>) -> Vec
 fn read_text(path: &str, input: &Input<'_>) -> Result<String, String> {
     let bytes = (input.read)(Path::new(path));
     let bytes = bytes.map_err(|error| format!("cannot read {path}: {error}"))?;
-    let text = str::from_utf8(&bytes).map_err(|_| format!("{path} is not UTF-8"))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    let text = ottla_text::decode(&bytes).strict();
+    text.map(String::from).map_err(|error| format!("{path}: {error}"))
 }
 
 fn finding(variable: &str, verdict: Verdict, message: String) -> Finding {

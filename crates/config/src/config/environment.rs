@@ -10,7 +10,7 @@
 //! `OTTLA_DEFAULT_*` variables have their names by the same rules, no escapes, and the lowest precedence: images and
 //! packages set their defaults with them.
 
-use ottla_storage::properties as file;
+use ottla_text::properties as file;
 
 use super::foreign_variables::is_foreign;
 use super::startup_topics;
@@ -100,7 +100,7 @@ pub(super) fn unescape(value: &str) -> Result<String, String> {
         }
         is_escaped = next == '\\' && !is_escaped;
     }
-    let entries = file::parse(line.as_bytes());
+    let entries = file::parse_str(&line);
     let entries = entries.map_err(
         |_| "\\u must be followed by four hexadecimal digits; a backslash is written \\\\",
     )?;

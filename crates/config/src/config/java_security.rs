@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use ottla_storage::properties;
+use ottla_text::properties;
 
 use super::sasl::jaas_file;
 use super::{Password, StoreConfig, SystemProperties, key, protection};

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ottla_storage::properties;
+use ottla_text::properties;
 
 use super::bitnami;
 pub use super::input::Input;
@@ -423,21 +423,12 @@ fn file_entries(path: &Path, bytes: &[u8], report: &mut Report) -> Vec<Entry> {
             .findings
             .push(Finding::of_whole(Verdict::Warning, text));
     }
-    let is_utf8 = str::from_utf8(bytes).is_ok();
     let entry = |property: properties::Property| Entry {
         key: property.key,
         text: property.value,
         origin: origin(property.line),
     };
-    let entries = without_pem_lines(properties.into_iter().map(entry), report);
-    let is_latin1 = |entry: &&Entry| !is_utf8 && !entry.text.is_ascii();
-    report
-        .findings
-        .extend(entries.iter().filter(is_latin1).map(|entry| {
-            let text = "the file is not valid UTF-8 and is read as ISO-8859-1, as in Apache Kafka";
-            entry.finding(Verdict::Warning, text.to_owned())
-        }));
-    entries
+    without_pem_lines(properties.into_iter().map(entry), report)
 }
 
 /// Leaves out the lines of PEM text that lack their backslashes. Each would be an unknown key, which is logged, and
@@ -494,7 +485,7 @@ fn evaluate(
             )
         };
         // A variable or an override may have the content of a file, with its byte-order mark.
-        text = units::plain(key.name, text.trim_start_matches('\u{feff}')).map_err(invalid)?;
+        text = units::plain(key.name, ottla_text::trim_bom(&text)).map_err(invalid)?;
     }
     let value = key.parse(&text).map_err(|error| error.to_string())?;
     if let Some(reason) = protection::needs_java(key, &value) {

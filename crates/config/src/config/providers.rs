@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
-use ottla_storage::properties;
+use ottla_text::properties;
 use regex::Regex;
 
 use super::SystemProperties;
@@ -217,9 +217,8 @@ impl Provider {
                     return Err(format!("{key} must be a file in {path}"));
                 }
                 let bytes = read(&Path::new(path).join(key), lookup)?;
-                let text =
-                    str::from_utf8(&bytes).map_err(|_| format!("{path}/{key} is not UTF-8"))?;
-                Ok(text.trim_start_matches('\u{feff}').to_owned())
+                let text = ottla_text::decode(&bytes).strict();
+                text.map(String::from).map_err(|error| format!("{path}/{key}: {error}"))
             }
             class => Err(format!(
                 "the config provider {class} is a Java class, which cannot run here: mount the secret, and use file, env or dir"

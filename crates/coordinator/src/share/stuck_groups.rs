@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_text::first_of;
 use ottla_protocol::ids::PartitionIndex;
 
 use super::share_partition_handle::SharePartitionHandle;
 use super::share_partition_manager::SharePartitionManager;
-use crate::telemetry::events::words::{counted, first_of};
+use crate::telemetry::events::words::counted;
 use crate::telemetry::problem::{Kind, Problem, Subject, named};
 
 /// A group is stuck if none of its members has asked for the records of a partition for this long.

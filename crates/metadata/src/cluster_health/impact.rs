@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use ottla_text::first_of;
+
 use super::state::broken_listener;
 use super::{BrokerState, ClusterState, Controllers, PartitionState, Standing, TopicState, listed};
 use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use crate::telemetry::events::words::{counted, first_of};
+use crate::telemetry::events::words::counted;
 use crate::telemetry::problem::{Kind, Severity, Subject, named};
 
 /// Number of topics that the line names.

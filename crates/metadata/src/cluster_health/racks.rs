@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_text::first_of;
+
 use super::{NAMED, PartitionState, TopicState, listed};
-use crate::telemetry::events::words::first_of;
 use crate::telemetry::problem::{Kind, Problem, Subject, named};
 
 /// The racks of the registered brokers.

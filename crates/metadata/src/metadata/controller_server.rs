@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use ottla_text::first_of;
 use ottla_config::key_name;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
@@ -28,7 +29,7 @@ use super::voter::replica::Replica;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::lock::lock;
-use crate::telemetry::events::words::{counted, first_of};
+use crate::telemetry::events::words::counted;
 use crate::telemetry::events::{Action, EventLog, NewEvent};
 use crate::telemetry::log::Repeats;
 use crate::telemetry::problem::own_failures::OwnFailures;

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_text::size;
 use ottla_protocol::declared::ottla_disks::OttlaDisksRequest;
 use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
 use uuid::Uuid;
@@ -20,7 +21,7 @@ use self::survey::Survey;
 use super::image::MetadataImage;
 use crate::config::BrokerConfig;
 use crate::config::healing::{HealingSettings, PAUSED};
-use crate::telemetry::events::words::{counted, size};
+use crate::telemetry::events::words::counted;
 use crate::telemetry::events::{Action, NewEvent};
 use crate::telemetry::problem::{Kind, Problem, Subject};
 

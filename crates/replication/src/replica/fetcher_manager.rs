@@ -163,9 +163,7 @@ fn start_fetcher(from: &Dependencies, leader: BrokerId) -> mpsc::UnboundedSender
 
 /// The fetcher of a partition (`AbstractFetcherManager.getFetcherId`).
 fn fetcher_index(partition: &TopicPartition, count: u32) -> u32 {
-    let hash = (partition.topic.encode_utf16()).fold(0_i32, |hash, unit| {
-        hash.wrapping_mul(31).wrapping_add(unit.into())
-    });
+    let hash = ottla_text::java_hash(&partition.topic);
     let hash = hash.wrapping_mul(31).wrapping_add(partition.partition.0);
     // As in Java, the lowest number has no positive counterpart.
     hash.checked_abs().map_or(0, i32::unsigned_abs) % count

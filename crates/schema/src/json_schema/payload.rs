@@ -62,7 +62,7 @@ fn respelt(
     string: &dyn Fn(&[u8]) -> String,
     word: &dyn Fn(&str) -> Option<String>,
 ) -> String {
-    let mut rest = payload.strip_prefix(b"\xef\xbb\xbf").unwrap_or(payload);
+    let mut rest = ottla_text::strip_bom(payload);
     let is_of_word = |it: &u8| it.is_ascii_alphanumeric() || b"+-.".contains(it);
     let mut json = String::new();
     while let [first, ..] = rest {

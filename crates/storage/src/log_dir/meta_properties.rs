@@ -12,11 +12,11 @@
 
 use std::collections::BTreeMap;
 
+use ottla_text::properties::{self, PropertiesError, Property};
 use ottla_protocol::ids::BrokerId;
 use uuid::Uuid;
 
 use crate::checkpoint::uuid_text;
-use crate::log_dir::properties::{self, PropertiesError, Property};
 
 /// File name.
 pub const FILE_NAME: &str = "meta.properties";
@@ -100,7 +100,7 @@ impl MetaProperties {
 
     pub(super) fn parse_with_version(text: &str) -> Result<(Self, Version), MetaPropertiesError> {
         let entry = |property: Property| (property.key, property.value);
-        let properties = properties::parse(text.as_bytes())?.into_iter().map(entry);
+        let properties = properties::parse_str(text)?.into_iter().map(entry);
         let properties = properties.collect::<BTreeMap<_, _>>();
         let get = |key| properties.get(key).ok_or(MetaPropertiesError::Missing(key));
         let bad = |key, value: &str| MetaPropertiesError::Value {

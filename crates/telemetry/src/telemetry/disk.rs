@@ -3,11 +3,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ottla_text::size;
 use rustix::fs::statvfs;
 use rustix::io::Errno;
 
 use super::Collect;
-use super::events::words::size;
 use super::page::Page;
 use super::problem::{Kind, Problem, Problems, Subject};
 use super::sample::LogDirSample;

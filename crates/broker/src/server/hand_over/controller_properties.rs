@@ -2,7 +2,7 @@
 
 use std::path::{Path, absolute};
 
-use ottla_storage::properties;
+use ottla_text::properties;
 
 use super::NewController;
 use crate::config::BrokerConfig;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_text::first_of;
 use maud::{Html, html};
 use ottla_config::key_name;
 
@@ -25,7 +26,6 @@ use crate::status_page::layout::records_url;
 use crate::status_page::records::query::Query;
 use crate::status_page::table::Column;
 use crate::status_page::units::counted;
-use crate::telemetry::events::words::first_of;
 
 /// The number of records that a preview shows, and of the characters of each key.
 const SHOWN: usize = 10;

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_text::first_of;
 use ottla_protocol::ids::TopicPartition;
 use serde_json::json;
 
@@ -17,7 +18,7 @@ use crate::cli::table::Table;
 use crate::client::{Client, Move, PATIENCE};
 use crate::config::healing::DEMOTED_BROKERS;
 use crate::planner::{self, Broker, Partition, Scope};
-use crate::telemetry::events::words::{counted, first_of};
+use crate::telemetry::events::words::counted;
 
 /// A partition, and the brokers that it has after its running move.
 type Current<'a> = (&'a TopicPartition, &'a Placed, &'a [i32]);

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::pin::Pin;
 
+use ottla_text::first_of;
 use clap::Args;
 use ottla_protocol::ids::TopicPartition;
 use serde_json::json;
@@ -23,7 +24,6 @@ use crate::cli::table::report;
 use crate::client::{Client, Move};
 use crate::config::units;
 use crate::planner::{self, Broker, MAX_FILL, Partition, Scope, VACANT};
-use crate::telemetry::events::words::first_of;
 
 mod carry_out;
 mod filling;

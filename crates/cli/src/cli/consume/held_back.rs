@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_text::first_of;
 use futures_util::Stream;
 use futures_util::stream::unfold;
 use ottla_protocol::ids::{Offset, TopicPartition};
@@ -10,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::cli::transaction::transactions;
 use crate::client::{Client, ClientError, OffsetQuery, OffsetSpec, Selection};
-use crate::telemetry::events::words::{counted, first_of};
+use crate::telemetry::events::words::counted;
 use crate::telemetry::problem::named;
 
 /// Time between two looks at the partitions that are followed. A transaction that is seen twice is reported.

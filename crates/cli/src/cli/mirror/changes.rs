@@ -117,15 +117,8 @@ impl Changes {
 
     pub(super) fn lines(&self) -> Vec<String> {
         let lines = self.0.iter().map(|([setting, there, here], whom)| {
-            let (named, others) = whom.split_at(whom.len().min(MAX_NAMED));
-            let more = match others.len() {
-                0 => String::new(),
-                count => format!(" and {count} more"),
-            };
-            format!(
-                "{setting}: {there} at the source, {here} here, for {}{more}",
-                named.join(", ")
-            )
+            let whom = ottla_text::first_of(whom, MAX_NAMED);
+            format!("{setting}: {there} at the source, {here} here, for {whom}")
         });
         lines.collect()
     }

@@ -192,7 +192,7 @@ impl Format {
         let value = JsonValue {
             line,
             key: key.map(<[u8]>::to_vec),
-            json: json_values::without_mark(value).to_vec(),
+            json: ottla_text::strip_bom(value).to_vec(),
         };
         self.append_value(router, value, now)
     }

@@ -27,13 +27,9 @@ pub(super) struct JsonValues {
 
 /// Whether `text` begins with an object or an array.
 pub(super) fn is_nested(text: &[u8]) -> bool {
-    matches!(without_mark(text).trim_ascii_start(), [b'{' | b'[', ..])
+    matches!(ottla_text::strip_bom(text).trim_ascii_start(), [b'{' | b'[', ..])
 }
 
-/// `text` without a byte-order mark, which is no part of any JSON.
-pub(super) fn without_mark(text: &[u8]) -> &[u8] {
-    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
-}
 
 impl JsonValues {
     /// Size of the incomplete value, bytes.

@@ -1,7 +1,6 @@
 //! Splits standard input into records. No I/O: the input comes in pieces of any size.
 
-/// The byte-order mark that some editors put at the beginning of a file.
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
 
 /// Where a record ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,7 +97,7 @@ impl Delimiter {
             return record;
         }
         let record = match is_first {
-            true => record.strip_prefix(BYTE_ORDER_MARK).unwrap_or(record),
+            true => ottla_text::strip_bom(record),
             false => record,
         };
         record.strip_suffix(b"\r").unwrap_or(record)

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use ottla_text::size;
 use ottla_storage::backup::{Backup, DOWNLOAD, DataDirs, replace};
 use ottla_storage::inspect::verify::Severity;
 use ottla_storage::inspect::verify::dir::verify_dir;
@@ -13,7 +14,7 @@ use super::{Failure, RestoreArgs, damaged, remote_segments, unreadable};
 use crate::cli::backup::backup_name;
 use crate::cli::exit::Exit;
 use crate::cli::log::{finding_text, with_progress};
-use crate::cli::progress::{Progress, size};
+use crate::cli::progress::Progress;
 use crate::cli::{data_owner, load, print};
 use crate::clock::{Clock, SystemClock};
 use crate::metadata::offline;

@@ -40,13 +40,8 @@ impl SchemaFile {
         let failed =
             |reason: &str| CommandError::Config(format!("{}: {reason}", self.file.display()));
         let bytes = read(&self.file).map_err(|error| failed(&error.to_string()))?;
-        let text = str::from_utf8(&bytes).ok().filter(|it| !it.contains('\0'));
-        let text = text.ok_or_else(|| {
-            failed(
-                "its encoding is not UTF-8, but perhaps UTF-16 or Windows-1252. Save it as UTF-8",
-            )
-        })?;
-        let text = text.trim_start_matches('\u{feff}');
+        let text = ottla_text::decode(&bytes).strict();
+        let text = &*text.map_err(|error| failed(&error.to_string()))?;
         let extension = self
             .file
             .extension()

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
+use ottla_text::properties::{self, PropertiesError, Property};
+
 /// The values of a file, by key.
 pub(in crate::client) type Texts = BTreeMap<String, String>;
 type Read<'a> = &'a dyn Fn(&Path) -> io::Result<Vec<u8>>;
@@ -40,18 +42,23 @@ const SUITES: [(&str, &str); 3] = [
     ("CHACHA20-POLY1305", "CHACHA20_POLY1305_SHA256"),
 ];
 
+/// The entries of a file for librdkafka or for Java's clients.
+pub(super) fn parse(file: &[u8]) -> Result<Vec<Property>, PropertiesError> {
+    // The parser reports what could not be decoded.
+    properties::parse(escaped(&ottla_text::decode(file).lossy()).as_bytes())
+}
+
 /// The file as Java's format has to have it. To librdkafka a backslash in a password or path is a character like any other.
 /// Text in PEM keeps `\n` and continued lines, as it has no other way into a file.
-pub(super) fn escaped(file: &[u8]) -> Vec<u8> {
-    let lines = || file.split_inclusive(|byte| matches!(byte, b'\n' | b'\r'));
-    let sets = |line: &[u8], keys: &[&str]| {
-        let line = line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line);
-        let key = line.split(|byte| *byte == b'=').next().unwrap_or_default();
-        keys.iter().any(|one| one.as_bytes() == key.trim_ascii())
+fn escaped(file: &str) -> String {
+    let lines = || file.split_inclusive(['\n', '\r']);
+    let sets = |line: &str, keys: &[&str]| {
+        let key = line.split('=').next().unwrap_or_default();
+        keys.contains(&key.trim_ascii())
     };
     let has = |keys: &[&str]| lines().any(|line| sets(line, keys));
     let is_its = has(&KEYS) && !has(&["sasl.jaas.config", "ssl.truststore.location"]);
-    let mut escaped = Vec::with_capacity(file.len());
+    let mut escaped = String::with_capacity(file.len());
     for line in lines() {
         let is_literal = sets(line, &["sasl.username", "sasl.password"])
             || sets(
@@ -63,11 +70,10 @@ pub(super) fn escaped(file: &[u8]) -> Vec<u8> {
                 ],
             )
             || (is_its && sets(line, &["ssl.key.password", "ssl.keystore.password"]));
-        for byte in line {
-            escaped.push(*byte);
-            if is_literal && *byte == b'\\' {
-                escaped.push(*byte);
-            }
+        if is_literal {
+            escaped.push_str(&line.replace('\\', r"\\"));
+        } else {
+            escaped.push_str(line);
         }
     }
     escaped
@@ -149,20 +155,12 @@ pub(super) fn translate_tls(
 
 /// The text of a file, or of all files in a directory.
 fn pem_text(path: &Path, read: Read<'_>) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    match std::fs::read_dir(path) {
-        Err(_) => bytes = read(path)?,
-        Ok(entries) => {
-            for entry in entries {
-                // As for OpenSSL, it may have other things than certificates.
-                bytes.extend(read(&entry?.path()).unwrap_or_default());
-                bytes.push(b'\n');
-            }
-        }
-    }
-    // PEM is ASCII, also when an editor has saved it as UTF-16.
-    bytes.retain(|byte| (1..0x80).contains(byte));
-    Ok(String::from_utf8_lossy(&bytes).into_owned() + "\n")
+    let text = |bytes: Vec<u8>| format!("{}\n", ottla_text::decode(&bytes).lossy());
+    let Ok(entries) = std::fs::read_dir(path) else {
+        return read(path).map(text);
+    };
+    // As for OpenSSL, it may have other things than certificates.
+    entries.map(|entry| Ok(text(read(&entry?.path()).unwrap_or_default()))).collect()
 }
 
 /// Java's names for a list of OpenSSL's. Such a list says nothing about TLS 1.3.

@@ -244,31 +244,28 @@ fn warnings_include_file_and_line() {
              because the default is 3 and the cluster has one broker; set it to 1, or set ottla.replication.factor.clamp=true",
         ]
     );
-    input.file = Some((
-        "latin.properties".into(),
-        b"listeners=A://:1\nbroker.rack=Z\xfcrich\n".to_vec(),
-    ));
-    assert_eq!(
-        notes_and_warnings(&load(&input).0),
-        [
-            "latin.properties:2 broker.rack: the file is not valid UTF-8 and is read as ISO-8859-1, as in Apache Kafka"
-        ]
-    );
     let error = load(&file("num.partitions=3 # many\n")).1.unwrap_err();
     assert!(error.0.len() == 2 && error.0[1].contains("a comment must be on its own line"));
 }
 
 #[test]
-fn utf_16_files_are_rejected() {
+fn a_file_in_utf_16_is_read() {
     let mut input = file("");
-    let text = "\u{feff}log.dirs=/data\r\n".encode_utf16();
+    let text = "\u{feff}broker.rack=Zürich\r\n".encode_utf16();
     let bytes = text.flat_map(u16::to_le_bytes).collect();
     input.file = Some(("server.properties".into(), bytes));
-    let error = load(&input).1.unwrap_err();
-    assert_eq!(
-        error.0,
-        ["server.properties:1 the file is encoded in UTF-16 (little-endian): save it as UTF-8"]
-    );
+    let config = load(&input).1.unwrap();
+    assert_eq!(config.get("broker.rack").unwrap(), "Zürich");
+}
+
+#[test]
+fn latin_1_is_rejected_in_a_value_but_not_in_a_comment() {
+    let mut input = file("");
+    input.file = Some(("latin.properties".into(), b"# Z\xfcrich\nbroker.rack=a\n".to_vec()));
+    assert_eq!(load(&input).1.unwrap().get("broker.rack").unwrap(), "a");
+    input.file = Some(("latin.properties".into(), b"# a\nbroker.rack=Z\xfcrich\n".to_vec()));
+    let error = load(&input).1.unwrap_err().to_string();
+    assert!(error.starts_with("latin.properties:2 ") && error.contains("Latin-1"), "{error}");
 }
 
 #[test]

@@ -35,22 +35,12 @@ pub struct JaasFileError {
 /// those of other programs may refer to properties that only a JVM has.
 pub type Sections = BTreeMap<String, Result<Vec<LoginModule>, JaasFileError>>;
 
-/// Parses a file; `property` returns a system property. One that is not valid UTF-8 is read as ISO-8859-1.
+/// Parses a file; `property` returns a system property. Comments may be in any encoding.
 pub fn parse(
     bytes: &[u8],
     property: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Sections, JaasFileError> {
-    if matches!(
-        bytes,
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, ..] | [_, 0, ..]
-    ) {
-        let reason = "the file is encoded in UTF-16 or UTF-32: save it as UTF-8";
-        return Err(JaasFileError { line: 1, reason });
-    }
-    let text = match str::from_utf8(bytes) {
-        Ok(text) => text.trim_start_matches('\u{feff}').to_owned(),
-        Err(_) => bytes.iter().copied().map(char::from).collect(),
-    };
+    let text = ottla_text::decode(bytes).lenient().map_err(|error| JaasFileError { line: 1, reason: error.message() })?;
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let line_ends = text.chars().enumerate().filter(|(_, next)| *next == '\n');
     let mut parser = Parser {
@@ -76,6 +66,7 @@ impl Parser<'_> {
                 let reason = "a section must begin as in `KafkaServer {`, and a comment with //";
                 return Err(self.error(at, reason));
             };
+            self.check_decoded(&name, at)?;
             let modules = self.modules(at)?;
             if sections.insert(name, modules).is_some() {
                 return Err(self.error(at, "there is already a section with this name"));
@@ -112,13 +103,19 @@ impl Parser<'_> {
     }
 
     fn expanded(&self, mut module: LoginModule, at: usize) -> Result<LoginModule, JaasFileError> {
-        for value in module.options.values_mut() {
+        for (name, value) in &mut module.options {
+            self.check_decoded(name, at)?;
+            self.check_decoded(value.reveal(), at)?;
             let reason = "a value of this login module has `${...}` with a system property that is not set or empty";
             let expanded = expand(value.reveal(), self.property);
             let expanded = expanded.filter(|text| text.is_empty() == value.reveal().is_empty());
             *value = Password::new(expanded.ok_or_else(|| self.error(at, reason))?);
         }
         Ok(module)
+    }
+
+    fn check_decoded(&self, text: &str, at: usize) -> Result<(), JaasFileError> {
+        ottla_text::check_decoded(text).map_err(|error| self.error(at, error.message()))
     }
 
     fn token(&mut self) -> Result<Option<(usize, Token)>, JaasFileError> {
@@ -294,17 +291,20 @@ mod tests {
     #[test]
     fn files_are_read_however_they_were_saved() {
         let clean = "// users\nS {\n  M required /* a=\"1\"\n */ a=\"ä\" // b=\"2\"\n  c=d;\n  N optional;\n};\nx.S{};";
-        let latin1: Vec<u8> = clean.chars().map(|next| next as u8).collect();
+        let utf16 = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
         for bytes in [
             clean.as_bytes(),
             format!("\u{feff}{}", clean.replace('\n', "\r\n")).as_bytes(),
             clean.replace('\n', "\r").as_bytes(),
-            &latin1,
+            &utf16(&format!("\u{feff}{clean}")),
+            &[&b"// f\xfcr\n"[..], clean.as_bytes()].concat(),
         ] {
             assert_eq!(parsed(bytes).unwrap(), "S: M a=ä c=d; N;x.S:");
         }
-        let wide: Vec<u8> = clean.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        assert!(parsed(&wide).unwrap_err().reason.contains("UTF-16"));
+        let latin1: Vec<u8> = clean.chars().map(|next| next as u8).collect();
+        let error = parse(&latin1, &property).unwrap()["S"].clone().unwrap_err();
+        assert!(error.line == 3 && error.reason.contains("Latin-1"), "{error}");
+        assert!(parsed(&utf16(clean)).unwrap_err().reason.contains("UTF-16"));
         assert_eq!(parsed(b"").unwrap(), "");
     }
 

@@ -3,9 +3,7 @@
 /// The partition of `__consumer_offsets`, out of `count`, that stores a group: Java's `String.hashCode` and
 /// `Utils.abs`.
 pub fn partition_for(group: &str, count: usize) -> usize {
-    let hash = (group.encode_utf16()).fold(0_i32, |hash, unit| {
-        hash.wrapping_mul(31).wrapping_add(unit.into())
-    });
+    let hash = ottla_text::java_hash(group);
     let positive = hash.checked_abs().unwrap_or(0);
     usize::try_from(positive).unwrap_or(0) % count.max(1)
 }

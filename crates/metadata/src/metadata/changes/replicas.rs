@@ -3,12 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_text::first_of;
 use ottla_protocol::ids::{BrokerId, PartitionIndex};
 
 use super::Decided;
 use crate::metadata::image::{BrokerRegistration, LeaderRecoveryState, PartitionRegistration};
 use crate::metadata::record::MetadataRecord;
-use crate::telemetry::events::words::{counted, first_of, listed, quoted};
+use crate::telemetry::events::words::{counted, listed, quoted};
 use crate::telemetry::events::{Action, NewEvent};
 
 /// Number of partitions that an event names as examples.

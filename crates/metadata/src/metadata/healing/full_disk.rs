@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::time::Duration;
 
+use ottla_text::size;
 use ottla_config::key_name;
 use ottla_protocol::declared::ottla_disks::ReportedDisk;
 use ottla_protocol::ids::BrokerId;
@@ -20,7 +21,7 @@ use super::{Outcome, View};
 use crate::config::dynamic::broker_number;
 use crate::config::healing::HealingSettings;
 use crate::planner::MAX_FILL;
-use crate::telemetry::events::words::{rough_span, size};
+use crate::telemetry::events::words::rough_span;
 use crate::telemetry::problem::{Kind, Problem, Subject};
 
 /// A disk is relieved to this many percentage points below its threshold, and others are filled no further than that.

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use ottla_text::first_of;
+
 use crate::planner::Obstacle;
-use crate::telemetry::events::words::first_of;
 use crate::telemetry::problem::{Kind, Problem, Subject};
 
 /// The number of partitions that a problem names.

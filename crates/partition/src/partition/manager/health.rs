@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ottla_text::first_of;
 use ottla_config::key_name;
 use ottla_protocol::ids::{Timestamp, TopicPartition};
 use ottla_storage::scrub::Damage;
@@ -20,7 +21,7 @@ use crate::partition::log_dirs::LogDirState;
 use crate::partition::replica_context::ReplicaContext;
 use crate::partition::topic::Topic;
 use crate::telemetry::disk::Space;
-use crate::telemetry::events::words::{first_of, rough_span};
+use crate::telemetry::events::words::rough_span;
 use crate::telemetry::problem::{Kind, Problem, Problems, Subject};
 
 /// A shorter `retention.ms` is probably in the wrong unit, or left over from emptying a topic.

@@ -20,6 +20,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 
+use ottla_text::first_of;
 use ottla_protocol::declared::ottla_presence::{
     INCOMPLETE, OttlaEpochStart, OttlaReplicaLog, RESTARTED, UNINTERRUPTED, UNREADABLE, UNSYNCED,
 };
@@ -34,7 +35,6 @@ use crate::partition::Partition;
 use crate::partition::offline::Cause;
 use crate::partition::role::{Assignment, Role};
 use crate::partition::topic::{Slot, Topic};
-use crate::telemetry::events::words::first_of;
 use crate::telemetry::log::Repeats;
 use crate::telemetry::problem::{Kind, Problem, Subject};
 

@@ -3,11 +3,12 @@
 //! These count the new replicas (`leader_state/min_insync_replicas.rs`). A partition with fewer replicas than its
 //! `min.insync.replicas` then refuses writes with acks=all, although all its original replicas are in sync.
 
+use ottla_text::first_of;
+
 use super::PartitionManager;
 use super::health::LISTED;
 use crate::metadata::controller::{keeps_min_isr, uncounted_replicas};
 use crate::metadata::delta::MetadataDelta;
-use crate::telemetry::events::words::first_of;
 use crate::telemetry::problem::{Kind, Problem, Subject};
 
 impl PartitionManager {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 use std::sync::Mutex;
 
+use ottla_text::{first_of, size};
 use ottla_protocol::ids::{Timestamp, TopicId};
 use ottla_storage::LogManager;
 use ottla_storage::fs::Fs;
@@ -12,7 +13,7 @@ use ottla_storage::log_manager::Stray;
 
 use crate::lock::lock;
 use crate::metadata::image::MetadataImage;
-use crate::telemetry::events::words::{counted, first_of, size};
+use crate::telemetry::events::words::counted;
 use crate::telemetry::problem::{Kind, Problem, Subject};
 
 /// Number of strays that are named for each data directory.

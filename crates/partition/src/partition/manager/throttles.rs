@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use ottla_text::first_of;
 use ottla_protocol::ids::BrokerId;
 
 use super::PartitionManager;
 use super::health::LISTED;
 use crate::partition::throttling::{FOLLOWER_RATE, LEADER_RATE};
-use crate::telemetry::events::words::first_of;
 use crate::telemetry::problem::{Kind, Problem, Severity, Subject};
 
 impl PartitionManager {

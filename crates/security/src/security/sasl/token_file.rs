@@ -16,7 +16,7 @@ impl TokenFile {
     /// Reads the token, and returns the client's first message. An error never contains the token.
     pub fn message(&self) -> Result<Vec<u8>, String> {
         let bytes = read_file(&self.path).map_err(|error| error.to_string());
-        let message = bytes.and_then(|bytes| self.message_with(bytes));
+        let message = bytes.and_then(|bytes| self.message_with(&bytes));
         message.map_err(|reason| {
             format!(
                 "the token in {} cannot be read: {reason}",
@@ -25,15 +25,19 @@ impl TokenFile {
         })
     }
 
-    fn message_with(&self, mut file: Vec<u8>) -> Result<Vec<u8>, String> {
-        // A token is ASCII, also when it was saved as UTF-16 or with a byte order mark.
-        file.retain(|byte| (1..0x80).contains(byte));
-        let token = file.trim_ascii();
-        if token.is_empty() || token.starts_with(b"{") || !token.iter().all(u8::is_ascii_graphic) {
-            return Err("the file must contain the token and nothing else".to_owned());
-        }
-        Ok(initial_response(token, &self.extensions))
+    fn message_with(&self, file: &[u8]) -> Result<Vec<u8>, String> {
+        Ok(initial_response(token_in(file)?.as_bytes(), &self.extensions))
     }
+}
+
+/// The bearer token that a file holds. An error never contains it.
+pub(super) fn token_in(file: &[u8]) -> Result<String, String> {
+    let text = ottla_text::decode(file).strict().map_err(|error| error.to_string())?;
+    let token = text.trim();
+    if token.is_empty() || token.starts_with('{') || !token.chars().all(|it| it.is_ascii_graphic()) {
+        return Err("the file must contain the token and nothing else".to_owned());
+    }
+    Ok(token.to_owned())
 }
 
 /// The client's first message.
@@ -63,12 +67,12 @@ mod tests {
             b"\xff\xfea\0.\0b\0\n\0",
         ] {
             assert_eq!(
-                file.message_with(saved.to_vec()).unwrap(),
+                file.message_with(saved).unwrap(),
                 b"n,,\x01auth=Bearer a.b\x01pool=7\x01\x01"
             );
         }
-        for wrong in ["\n", "Bearer a.b", "a\x01b=c", r#"{"access_token":"a.b"}"#] {
-            assert!(file.message_with(wrong.into()).is_err(), "{wrong}");
+        for wrong in ["\n", "Bearer a.b", "a.ä", "a\x01b=c", r#"{"access_token":"a.b"}"#] {
+            assert!(file.message_with(wrong.as_bytes()).is_err(), "{wrong}");
         }
     }
 }

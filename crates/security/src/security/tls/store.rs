@@ -196,6 +196,7 @@ fn read(store: &StoreConfig, prefix: &'static str) -> Result<Contents, StoreErro
             store.kind
         ));
     }
+    let text = || ottla_text::decode(&bytes).lossy();
     let reason = match Format::of(&bytes) {
         _ if bytes.is_empty() => "is empty".to_owned(),
         _ if bytes.len() as u64 > MAX_FILE_SIZE => {
@@ -218,15 +219,15 @@ fn read(store: &StoreConfig, prefix: &'static str) -> Result<Contents, StoreErro
         ),
         None if kind == "PEM" => {
             check_pem(store, prefix)?;
-            let text = text(&bytes);
+            let text = text().into_owned();
             return Ok(Contents::Pem { path, text });
         }
-        None if text(&bytes).contains("-----BEGIN ") => {
+        None if text().contains("-----BEGIN ") => {
             let key = format!("{prefix}.type");
             return Err(StoreError::IsPem { path, key });
         }
         // A secret of Kubernetes that was encoded twice.
-        None if pem::base64(&text(&bytes)).is_some_and(|plain| Format::of(&plain).is_some()) => {
+        None if pem::base64(&text()).is_some_and(|plain| Format::of(&plain).is_some()) => {
             "is a store in Base64: decode it with `base64 -d`".to_owned()
         }
         None => KeyStoreError::Format.to_string(),
@@ -353,15 +354,6 @@ fn java(path: PathBuf, kind: &'static str, prefix: &str) -> StoreError {
         path,
         kind,
         key: format!("{prefix}.location"),
-    }
-}
-
-/// PEM is ASCII. Editors on Windows may save it as UTF-16.
-fn text(bytes: &[u8]) -> String {
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => String::from_utf16le_lossy(rest),
-        [0xfe, 0xff, rest @ ..] => String::from_utf16be_lossy(rest),
-        _ => String::from_utf8_lossy(bytes).into_owned(),
     }
 }
 

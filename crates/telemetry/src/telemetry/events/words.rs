@@ -4,6 +4,8 @@
 use std::borrow::Cow;
 use std::fmt::Display;
 
+use ottla_text::first_of;
+
 /// Maximum length of a name or value, bytes. The name of a topic always fits.
 const MAX_NAME: usize = 250;
 /// Maximum length of a text, bytes.
@@ -50,31 +52,9 @@ pub fn counted(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
-/// The first `most` items with commas between them, and how many more there are.
-pub fn first_of(items: &[impl Display], most: usize) -> String {
-    let named: Vec<_> = items.iter().take(most).map(ToString::to_string).collect();
-    match items.len().saturating_sub(most) {
-        0 => named.join(", "),
-        more => format!("{} and {more} more", named.join(", ")),
-    }
-}
-
 /// As [`first_of`], for the details of a change.
 pub fn listed(items: &[impl Display]) -> String {
     first_of(items, LISTED)
-}
-
-/// A number of bytes with two or three digits.
-pub fn size(bytes: f64) -> String {
-    let (mut value, mut unit) = (bytes, "B");
-    for larger in ["kB", "MB", "GB", "TB", "PB"] {
-        if value < 999.5 {
-            break;
-        }
-        (value, unit) = (value / 1000.0, larger);
-    }
-    let decimals = usize::from(value < 9.95 && unit != "B");
-    format!("{value:.decimals$} {unit}")
 }
 
 /// A time in its largest unit, rounded down.

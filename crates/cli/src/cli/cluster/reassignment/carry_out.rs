@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_text::size;
 use tokio::time::timeout;
 
 use super::Plan;
@@ -12,7 +13,7 @@ use crate::cli::cluster::cordon;
 use crate::cli::cluster::disks::{self, Directory, Disks};
 use crate::cli::cluster::layout::Layout;
 use crate::cli::connect::CommandError;
-use crate::cli::progress::{Progress, size};
+use crate::cli::progress::Progress;
 use crate::client::{Client, Move, PATIENCE, Retry};
 use crate::clock::{Clock, SystemClock};
 use crate::planner::{Disk, MAX_FILL};

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use ottla_text::size;
 use ottla_protocol::ids::TopicPartition;
 
 use crate::cli::cluster::disks::{Disks, place_of};
-use crate::cli::progress::size;
 use crate::planner::{Disk, MAX_FILL, outliers, plan_directories};
 
 /// The replicas of each running broker.

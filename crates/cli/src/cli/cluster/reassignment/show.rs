@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write, stdout};
 
+use ottla_text::size;
 use serde_json::{Value, json};
 
 use super::Plan;
 use super::steps::Step;
 use crate::cli::cluster::disks::Directory;
 use crate::cli::connect::CommandError;
-use crate::cli::progress::size;
 use crate::cli::table::Table;
 
 impl Plan {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_text::size;
 use ottla_protocol::ids::TopicPartition;
 
-use crate::cli::progress::size;
 
 /// How long the lag may stay without a new minimum. A throttled broker pauses for up to 11 s after a large response.
 const LIMIT: Duration = Duration::from_secs(25);
@@ -141,7 +141,7 @@ mod tests {
             "{warning}"
         );
         assert!(
-            warning.contains("lack 250.0 MB, and a broker needs 6.0 MB/s"),
+            warning.contains("lack 250 MB, and a broker needs 6.0 MB/s"),
             "{warning}"
         );
     }

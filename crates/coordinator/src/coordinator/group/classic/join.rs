@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_text::first_of;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use uuid::fmt::Hyphenated;
@@ -17,7 +18,6 @@ use crate::coordinator::group::rebalances::said;
 use crate::coordinator::group::shard_state::{ShardState, optional_text, text};
 use crate::coordinator::group::timer::TimerKey;
 use crate::coordinator::shard::ReplyTo;
-use crate::telemetry::events::words::first_of;
 use crate::telemetry::problem::named;
 
 /// First JoinGroup version in which new dynamic members must rejoin with the id they receive (KIP-394).

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ottla_text::{EncodingError, check_decoded};
+
 use super::encryption::EncryptionType;
 use crate::config::SystemProperties;
 use crate::config::input::read_file;
@@ -26,6 +28,15 @@ pub(super) enum Line<'a> {
     Include(&'a Path),
     IncludeDir(&'a Path),
     Setting(&'a str, &'a str),
+}
+
+impl Line<'_> {
+    fn check_decoded(&self) -> Result<(), EncodingError> {
+        match self {
+            Self::Include(path) | Self::IncludeDir(path) => check_decoded(&path.to_string_lossy()),
+            Self::Setting(name, value) => check_decoded(name).and(check_decoded(value)),
+        }
+    }
 }
 
 impl Krb5Conf {
@@ -78,7 +89,10 @@ fn collect(
         ));
     }
     let bytes = read_file(path).map_err(|error| unreadable(path, error))?;
-    for line in lines(&text_of(bytes)) {
+    let undecodable = |error: EncodingError| format!("{}: {error}", path.display());
+    let text = ottla_text::decode(&bytes).lenient().map_err(undecodable)?;
+    for line in lines(&text) {
+        line.check_decoded().map_err(undecodable)?;
         match line {
             Line::Include(file) => collect(file, settings, count)?,
             Line::IncludeDir(dir) => {
@@ -94,12 +108,6 @@ fn collect(
         }
     }
     Ok(())
-}
-
-/// All that counts is ASCII, also in a file that was saved as UTF-16 or with a byte order mark.
-pub(super) fn text_of(bytes: Vec<u8>) -> String {
-    let ascii = bytes.into_iter().filter(|byte| (1..0x80).contains(byte));
-    ascii.map(char::from).collect()
 }
 
 /// The files of a directory that Kerberos reads, which leaves out the copies of editors and package managers.
@@ -220,10 +228,20 @@ mod tests {
     }
 
     #[test]
+    fn a_realm_and_a_path_keep_their_letters() {
+        let included = [&b"# f\xfcr\n"[..], "[libdefaults]\ndefault_realm = MÜLLER".as_bytes()].concat();
+        let conf = read(&[("main", "include DIR/ß".as_bytes()), ("ß", &included)]);
+        assert_eq!(conf.unwrap().default_realm.unwrap(), "MÜLLER");
+    }
+
+    #[test]
     fn what_cannot_be_used_is_named() {
         for (main, words) in [
             (&b"include DIR/main"[..], "more than 100"),
             (b"include DIR/absent", "cannot read"),
+            (b"[libdefaults]\ndefault_realm = M\xdcLLER", "Latin-1"),
+            (b"include /m\xfcller", "Latin-1"),
+            (b"[\0l\0i\0b\0", "UTF-16"),
             (b"[libdefaults]\nclockskew = soon", "clockskew"),
             (
                 b"[libdefaults]\npermitted_enctypes = rc4-hmac",

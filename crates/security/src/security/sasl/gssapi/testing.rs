@@ -229,7 +229,7 @@ pub fn read_as_files(bytes: &[u8]) {
     if let Some(service) = KerberosName::parse(SERVICE, None) {
         drop(Keytab::parse(bytes, &service));
     }
-    let text = krb5_conf::text_of(bytes.to_vec());
+    let text = ottla_text::decode(bytes).lossy();
     let settings = krb5_conf::lines(&text)
         .into_iter()
         .filter_map(|line| match line {

@@ -125,9 +125,7 @@ fn decrypt(
 /// Of several keys of one type, Java's `SunX509` key manager takes the first in a `HashMap` by alias. This is the place of
 /// `alias` in such a map of `count` entries, so that clients see the same certificate as before.
 fn bucket(alias: &str, count: usize) -> usize {
-    let hash = (alias.encode_utf16()).fold(0, |hash: u32, unit| {
-        hash.wrapping_mul(31).wrapping_add(unit.into())
-    });
+    let hash = ottla_text::java_hash(alias).cast_unsigned();
     let buckets = (count * 4).div_ceil(3).next_power_of_two().max(16);
     (hash ^ (hash >> 16)) as usize % buckets
 }

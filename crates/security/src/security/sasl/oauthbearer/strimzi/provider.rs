@@ -17,6 +17,7 @@ use crate::clock::{Clock, SystemClock};
 use crate::computation::spawn;
 use crate::config::Password;
 use crate::config::input::read_file;
+use crate::security::sasl::token_file::token_in;
 use crate::config::sasl::strimzi::{ProviderConfig, ProviderLogin, TokenEndpoint};
 use crate::lock::lock;
 use crate::security::http_get::{self, HttpError, Proxies};
@@ -213,12 +214,8 @@ async fn token_in_file(path: PathBuf) -> Result<String, JwksError> {
     let file = path.clone();
     let read = spawn::blocking(move || read_file(&file)).await;
     let read = read.unwrap_or_else(|error| Err(std::io::Error::other(error)));
-    let bytes = read.map_err(|error| JwksError::Read { path, error })?;
-    Ok(bytes
-        .into_iter()
-        .filter(u8::is_ascii_graphic)
-        .map(char::from)
-        .collect())
+    let token = read.and_then(|bytes| token_in(&bytes).map_err(std::io::Error::other));
+    token.map_err(|error| JwksError::Read { path, error })
 }
 
 /// Whether the provider itself has answered, so that another attempt would get the same answer.

@@ -2,12 +2,11 @@
 //!
 //! Lines are `key=value`, `key:value` or `key value`. `#` and `!` start comments. A line that ends with an odd number
 //! of backslashes continues on the next one. `\t \n \r \f \uXXXX` are escape sequences, and any other escaped character
-//! is taken literally. Files that are not valid UTF-8 are read as ISO-8859-1; UTF-16 and UTF-32 are rejected. If a key
-//! occurs twice, both entries are returned, in order.
-//!
-//! The crate `java-properties` is not used, because it does not detect the encoding of a file.
+//! is taken literally. If a key occurs twice, both entries are returned, in order.
 
 use thiserror::Error;
+
+use crate::encoding::{EncodingError, check_decoded, decode, trim_bom};
 
 /// One entry of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,45 +28,39 @@ pub enum PropertiesError {
         /// Line number, from 1.
         line: usize,
     },
-    /// The file is encoded in UTF-16 or UTF-32.
-    #[error("the file is encoded in {0}: save it as UTF-8")]
-    Encoding(&'static str),
+    /// An entry, or the whole file, is in an encoding that cannot be read.
+    #[error("line {line}: {error}")]
+    Encoding {
+        /// Line number, from 1.
+        line: usize,
+        /// What is wrong.
+        error: EncodingError,
+    },
 }
 
 impl PropertiesError {
     /// Number of the invalid line, from 1.
     pub fn line(&self) -> usize {
         match self {
-            Self::Escape { line } => *line,
-            Self::Encoding(_) => 1,
+            Self::Escape { line } | Self::Encoding { line, .. } => *line,
         }
     }
 }
 
-/// Parse a file.
+/// Decode and parse a file that a user has written. Its comments may be in any encoding.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, PropertiesError> {
-    if let Some(encoding) = wide_encoding(bytes) {
-        return Err(PropertiesError::Encoding(encoding));
-    }
-    let text = match str::from_utf8(bytes) {
-        Ok(text) => text.trim_start_matches('\u{feff}').to_owned(),
-        Err(_) => bytes.iter().copied().map(char::from).collect(),
-    };
+    let text = decode(bytes).lenient().map_err(|error| PropertiesError::Encoding { line: 1, error })?;
     logical_lines(&text)
-        .map(|(line, text)| property(line, &text))
+        .map(|(line, text)| {
+            check_decoded(&text).map_err(|error| PropertiesError::Encoding { line, error })?;
+            property(line, &text)
+        })
         .collect()
 }
 
-/// Detect UTF-16 and UTF-32 by the byte-order mark, or by the zero bytes around the first character, which is ASCII in
-/// any useful properties file.
-fn wide_encoding(bytes: &[u8]) -> Option<&'static str> {
-    match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [1..=0x7f, 0, 0, 0, ..] => Some("UTF-32 (little-endian)"),
-        [0, 0, 0xfe, 0xff, ..] | [0, 0, 0, 1..=0x7f, ..] => Some("UTF-32 (big-endian)"),
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => Some("UTF-16 (little-endian)"),
-        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => Some("UTF-16 (big-endian)"),
-        _ => None,
-    }
+/// Parse text, and accept any character in it.
+pub fn parse_str(text: &str) -> Result<Vec<Property>, PropertiesError> {
+    logical_lines(text).map(|(line, text)| property(line, &text)).collect()
 }
 
 /// Format an entry, with the escaping of `java.util.Properties.store`.
@@ -99,7 +92,7 @@ fn escape(text: &str, every_blank: bool) -> String {
 
 /// Join continued lines, and skip blank lines and comments.
 fn logical_lines(text: &str) -> impl Iterator<Item = (usize, String)> {
-    let mut lines = natural_lines(text).enumerate();
+    let mut lines = natural_lines(trim_bom(text)).enumerate();
     std::iter::from_fn(move || {
         let (index, first) =
             lines.find(|(_, line)| !matches!(line.chars().next(), None | Some('#' | '!')))?;
@@ -195,6 +188,7 @@ fn hex_unit(rest: &mut std::str::Chars<'_>) -> Option<u16> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::encoding::tests::{saved, seeded};
 
     fn pairs(text: &[u8]) -> Vec<(usize, String, String)> {
         parse(text)
@@ -226,7 +220,7 @@ mod tests {
             (b"a=\\t\\n\\q\\u0041", &[(1, "a", "\t\nqA")]),
             (b"a=\\uD83D\\uDE00", &[(1, "a", "\u{1f600}")]),
             ("a=\u{e9}".as_bytes(), &[(1, "a", "\u{e9}")]),
-            (b"a=\xe9", &[(1, "a", "\u{e9}")]),
+            (b"# \xe9\na=\\uFFFD", &[(2, "a", "\u{fffd}")]),
             (b"\xef\xbb\xbfa=b", &[(1, "a", "b")]),
             (b"a=1\na=2", &[(1, "a", "1"), (2, "a", "2")]),
             (
@@ -255,25 +249,22 @@ mod tests {
     }
 
     #[test]
-    fn wide_encodings_are_rejected_by_name() {
-        let utf16 = |text: &str, unit: fn(u16) -> [u8; 2]| -> Vec<u8> {
-            text.encode_utf16().flat_map(unit).collect()
-        };
-        let utf32 = |text: &str, unit: fn(u32) -> [u8; 4]| -> Vec<u8> {
-            text.chars().flat_map(|c| unit(u32::from(c))).collect()
-        };
-        for text in ["\u{feff}a=b", "a=b", "# \u{e9}\na=b", "\na=b"] {
-            for (bytes, encoding) in [
-                (utf16(text, u16::to_le_bytes), "UTF-16 (little-endian)"),
-                (utf16(text, u16::to_be_bytes), "UTF-16 (big-endian)"),
-                (utf32(text, u32::to_le_bytes), "UTF-32 (little-endian)"),
-                (utf32(text, u32::to_be_bytes), "UTF-32 (big-endian)"),
-            ] {
-                let refused = Err(PropertiesError::Encoding(encoding));
-                assert_eq!(parse(&bytes), refused, "{text:?}");
-            }
+    fn an_entry_in_another_encoding_is_reported_with_its_line() {
+        for (bytes, line, error) in [
+            (&b"# \xe9\na=\xe9"[..], 2, EncodingError::Malformed),
+            (b"a=b\n\xe9=c", 2, EncodingError::Malformed),
+            (b"a=b\\\n  \xe9", 1, EncodingError::Malformed),
+            (b"a\0=\0b\0", 1, EncodingError::Nul),
+        ] {
+            assert_eq!(parse(bytes), Err(PropertiesError::Encoding { line, error }));
         }
-        assert_eq!(pairs(b"a=\0"), [(1, "a".to_owned(), "\0".to_owned())]);
+    }
+
+    #[test]
+    fn decoded_text_may_have_any_character() {
+        let entries = parse_str("\u{feff}a=\0\u{fffd}").unwrap();
+        assert_eq!(entries[0].key, "a");
+        assert_eq!(entries[0].value, "\0\u{fffd}");
     }
 
     #[test]
@@ -291,9 +282,10 @@ mod tests {
 
     #[test]
     fn any_formatted_entry_can_be_parsed() {
-        proptest::proptest!(|(key: String, value: String)| {
-            let read = pairs(format(&key, &value).as_bytes());
-            proptest::prop_assert_eq!(read, [(1, key, value)]);
+        proptest::proptest!(seeded(), |(key: String, value: String)| {
+            for bytes in saved(&format(&key, &value)) {
+                proptest::prop_assert_eq!(pairs(&bytes), [(1, key.clone(), value.clone())]);
+            }
         });
     }
 
