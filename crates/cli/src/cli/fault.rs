@@ -4,18 +4,13 @@ use std::error::Error;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use http_body_util::BodyExt;
-use hyper::client::conn::http1;
-use hyper::header::HOST;
-use hyper::{Request, Uri};
-use hyper_util::rt::TokioIo;
+use hyper::Request;
+use ottla_http::{Client, read_body};
 use serde_json::{Value, json};
-use tokio::net::TcpStream;
 
 use super::connect::{self, CommandError};
 use super::exit::Exit;
 use super::table::{Table, report};
-use crate::computation::spawn;
 use crate::config::units;
 
 /// Default of `--url`.
@@ -165,19 +160,10 @@ fn text(value: &Value) -> &str {
 
 /// Returns whether the request has succeeded, and the body of the response.
 async fn send(method: &str, url: &str, body: &str) -> Result<(bool, Value), Box<dyn Error>> {
-    let url: Uri = url.parse()?;
-    let (address, path) = url
-        .authority()
-        .zip(url.path_and_query())
-        .ok_or("that is no URL")?;
-    let stream = TcpStream::connect(address.as_str()).await?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    spawn::task(async { drop(connection.await) });
-    let request = Request::builder().method(method).uri(path.as_str());
-    let request = request
-        .header(HOST, address.as_str())
-        .body(body.to_owned())?;
-    let (head, body) = sender.send_request(request).await?.into_parts();
-    let answer = serde_json::from_slice(&body.collect().await?.to_bytes())?;
-    Ok((head.status.is_success(), answer))
+    let request = Request::builder().method(method).uri(url);
+    let request = request.body(body.to_owned().into())?;
+    let client = Client::new(None, None);
+    let response = read_body(client.send(request).await?, usize::MAX).await?;
+    let answer = serde_json::from_slice(response.body())?;
+    Ok((response.status().is_success(), answer))
 }

@@ -4,7 +4,9 @@
 use std::io;
 use std::time::Duration;
 
-use hyper::StatusCode;
+use hyper::header::HOST;
+use hyper::{Request, StatusCode};
+use ottla_http::{Client, read_body};
 use tokio::runtime::Builder;
 use tokio::time::timeout;
 
@@ -14,9 +16,10 @@ use super::{ConfigArgs, load, print};
 use crate::client::still_trying;
 use crate::clock::{Clock, SystemClock};
 use crate::config::Endpoint;
-use crate::security::http_get;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// Largest response, bytes.
+const MAX_BODY: usize = 1024 * 1024;
 /// The pause between two requests while the command waits.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -62,9 +65,14 @@ fn wait_until_ready(endpoint: &Endpoint, limit: Duration) -> Result<String, Stri
 
 /// Whether the broker is ready, and the body of the response.
 fn request(endpoint: &Endpoint) -> io::Result<(bool, String)> {
-    let Endpoint { host, port } = endpoint.local();
+    let local = endpoint.local();
+    let request = Request::get(format!("http://{local}/readyz?verbose"))
+        .header(HOST, format!("localhost:{}", local.port))
+        .body(Default::default())
+        .map_err(io::Error::other)?;
     let runtime = Builder::new_current_thread().enable_all().build()?;
-    let get = http_get::get_local(&host, port, "/readyz?verbose");
+    let client = Client::new(None, None);
+    let get = async { read_body(client.send(request).await?, MAX_BODY).await };
     let response = runtime.block_on(async { timeout(TIMEOUT, get).await });
     // A thread may still wait for the name of the host.
     runtime.shutdown_background();

@@ -1,6 +1,5 @@
 //! Opens the connections to a store: directly or through a proxy, and with TLS if the URL asks for it.
 
-use std::error::Error;
 use std::future::Future;
 use std::os::fd::AsFd;
 use std::pin::Pin;
@@ -11,7 +10,6 @@ use std::time::Duration;
 use hyper::Uri;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::HttpConnector as TcpConnector;
-use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::rt::TokioIo;
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
@@ -21,7 +19,9 @@ use tower_service::Service;
 
 use super::credentials::Credentials;
 use super::options::AwsOptions;
+use crate::error::BoxError;
 use crate::platform;
+use crate::proxy::{self, Proxy, ProxyProtocol};
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 /// Little unsent data stays in the kernel, so that an upload whose bytes were all written is nearly done. Otherwise a slow
@@ -32,7 +32,7 @@ const MAX_UNSENT: u32 = 128 << 10;
 #[derive(Clone, Debug)]
 pub(super) struct Connector {
     direct: TcpConnector,
-    tunnel: Option<Tunnel<TcpConnector>>,
+    proxy: Option<Proxy>,
     /// The agent of a pod that has the keys. Like that of a task or an instance, it is never asked through the proxy.
     agent: Option<Uri>,
 }
@@ -48,16 +48,11 @@ pub(super) fn with_tls(
         .map_err(|error| error.to_string())?
         .with_root_certificates(roots(options)?)
         .with_no_client_auth();
-    let mut direct = TcpConnector::new();
-    direct.enforce_http(false);
-    direct.set_nodelay(true);
+    let mut direct = proxy::tcp_connector();
     direct.set_connect_timeout(Some(CONNECT_LIMIT));
-    let tunnel = options.proxy.as_ref().map(|proxy| {
-        let tunnel = Tunnel::new(proxy.address.clone(), direct.clone());
-        match (proxy.authorization.as_ref()).and_then(|value| value.0.parse().ok()) {
-            Some(value) => tunnel.with_auth(value),
-            None => tunnel,
-        }
+    let proxy = options.proxy.as_ref().map(|proxy| {
+        let login = proxy.authorization.as_ref().map(|value| value.0.as_str());
+        Proxy::new(ProxyProtocol::Http, proxy.address.clone(), login)
     });
     let agent = match credentials {
         Credentials::Pod { url, .. } => url.parse().ok(),
@@ -69,7 +64,7 @@ pub(super) fn with_tls(
         .enable_http1()
         .wrap_connector(Connector {
             direct,
-            tunnel,
+            proxy,
             agent,
         }))
 }
@@ -104,7 +99,7 @@ impl Connector {
 
 impl Service<Uri> for Connector {
     type Response = TokioIo<TcpStream>;
-    type Error = Box<dyn Error + Send + Sync>;
+    type Error = BoxError;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
@@ -112,20 +107,10 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, to: Uri) -> Self::Future {
-        let (mut direct, tunnel) = (
-            self.direct.clone(),
-            self.tunnel.clone().filter(|_| !self.is_agent(&to)),
-        );
+        let proxy = self.proxy.clone().filter(|_| !self.is_agent(&to));
+        let connecting = proxy::connect(self.direct.clone(), proxy, to);
         Box::pin(async move {
-            let stream = match tunnel {
-                // A tunnel takes any URL without a port for one of HTTPS.
-                Some(mut tunnel) if to.port().is_none() && to.scheme_str() == Some("http") => {
-                    let to: Uri = format!("http://{}:80", to.host().unwrap_or_default()).parse()?;
-                    tunnel.call(to).await?
-                }
-                Some(mut tunnel) => tunnel.call(to).await?,
-                None => direct.call(to).await?,
-            };
+            let stream = connecting.await?;
             platform::current().limit_unsent(stream.inner().as_fd(), MAX_UNSENT);
             Ok(stream)
         })

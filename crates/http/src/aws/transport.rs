@@ -231,6 +231,5 @@ fn timed_out(kind: HttpErrorKind) -> HttpError {
 
 /// The error with its innermost cause, which says most.
 fn described(kind: HttpErrorKind, error: &(dyn Error + 'static)) -> HttpError {
-    let cause = std::iter::successors(Some(error), |error| (*error).source()).last();
-    HttpError::new(kind, io::Error::other(cause.unwrap_or(error).to_string()))
+    HttpError::new(kind, io::Error::other(crate::error::root_cause(error)))
 }

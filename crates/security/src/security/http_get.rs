@@ -1,13 +1,8 @@
-//! A GET request, with TLS for `https:`, through proxies and along redirects. A request with a secret follows no redirect. A
-//! [`Connection`] makes any other requests, but only directly.
+//! Requests to OAuth providers, through proxies and along redirects. A request with a secret follows no redirect.
 
-mod abrupt_end;
-mod connection;
 mod proxy;
-mod tunnel;
 mod url;
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,24 +10,14 @@ use ::url::form_urlencoded;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1;
-use hyper::header::{
-    ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, LOCATION, PROXY_AUTHORIZATION, USER_AGENT,
-};
-use hyper::{Method, Request, Response, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, LOCATION, USER_AGENT};
+use hyper::{Method, Request, StatusCode, Uri};
+use ottla_http::{Client, read_body};
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
-use self::abrupt_end::AbruptEnd;
-pub use self::connection::Connection;
 pub(super) use self::proxy::Proxies;
-use self::proxy::{Protocol, Proxy, Route};
+use self::proxy::{Proxy, Route};
 use self::url::Target;
 use crate::config::Password;
 use crate::security::tls::Refusal;
@@ -49,19 +34,19 @@ const OPTIONAL_PROXY_LIMIT: Duration = Duration::from_secs(5);
 pub enum HttpError {
     /// There is no connection.
     #[error("cannot connect: {0}")]
-    Connect(io::Error),
+    Connect(String),
     /// The TLS handshake failed.
     #[error(
         "the TLS handshake failed: {0}; certificates are checked with the truststore in the JAAS configuration, \
          or else those of the system"
     )]
-    Tls(io::Error),
+    Tls(String),
     /// The server did not answer with what was asked for.
     #[error("the server answered {0}")]
     Status(StatusCode),
     /// The answer broke off or is no HTTP.
     #[error("no valid answer: {0}")]
-    Answer(Box<dyn std::error::Error + Send + Sync>),
+    Answer(String),
     /// A redirect is not followed.
     #[error("the server redirects {0}")]
     Redirect(String),
@@ -98,10 +83,21 @@ enum Answer {
     Redirect(String),
 }
 
-impl From<hyper::Error> for HttpError {
-    fn from(error: hyper::Error) -> Self {
-        Self::Answer(error.into())
+impl From<ottla_http::Error> for HttpError {
+    fn from(error: ottla_http::Error) -> Self {
+        match error {
+            ottla_http::Error::Connect(reason) => Self::Connect(reason),
+            ottla_http::Error::Response(reason) => Self::Answer(reason),
+            ottla_http::Error::Tls(error) => Self::Tls(match Refusal::of(&error) {
+                Some(refusal) => format!("its certificate {refusal}"),
+                None => error.to_string(),
+            }),
+        }
     }
+}
+
+fn invalid_url() -> HttpError {
+    HttpError::Connect("the URL is not valid".to_owned())
 }
 
 /// The body at `url`. `tls` is for `https:` addresses; `None` if no certificate is trusted.
@@ -110,8 +106,7 @@ pub(super) async fn get(
     tls: Option<&Arc<ClientConfig>>,
     proxies: &Proxies,
 ) -> Result<Bytes, HttpError> {
-    let invalid = || HttpError::Connect(io::ErrorKind::InvalidInput.into());
-    let mut target = Target::new(url).ok_or_else(invalid)?;
+    let mut target = Target::new(url).ok_or_else(invalid_url)?;
     for _ in 0..=MAX_REDIRECTS {
         let location = match ask_by(proxies.route(&target), &target, None, tls).await? {
             Answer::Body(_, body) => return Ok(body),
@@ -137,7 +132,7 @@ pub(super) async fn send(
     tls: Option<&Arc<ClientConfig>>,
     proxies: &Proxies,
 ) -> Result<(StatusCode, Bytes), HttpError> {
-    let target = Target::new(url).ok_or(HttpError::Connect(io::ErrorKind::InvalidInput.into()))?;
+    let target = Target::new(url).ok_or_else(invalid_url)?;
     match ask_by(proxies.route(&target), &target, Some(secret), tls).await? {
         Answer::Body(status, body) => Ok((status, body)),
         Answer::Redirect(_) => Err(HttpError::Redirect(
@@ -178,128 +173,38 @@ async fn ask(
     secret: Option<&Confidential>,
     tls: Option<&Arc<ClientConfig>>,
 ) -> Result<Answer, HttpError> {
-    let address = proxy.map_or((target.name(), target.port), |it| (&it.host, it.port));
-    let mut stream = (TcpStream::connect(address).await).map_err(HttpError::Connect)?;
-    match proxy {
-        Some(proxy) if proxy.protocol == Protocol::Http && !target.is_https => {
-            return request(target, secret, Some(proxy), stream).await;
-        }
-        Some(proxy) => {
-            (tunnel::open(&mut stream, proxy, target).await).map_err(HttpError::Connect)?
-        }
-        None => {}
+    let proxy = proxy.map(|proxy| proxy.for_client().ok_or_else(invalid_url));
+    let client = Client::new(tls.cloned(), proxy.transpose()?);
+    let response = client.send(request(target, secret)?).await?;
+    let status = response.status();
+    let location = response.headers().get(LOCATION).map(|it| it.to_str());
+    if let (300..=303 | 307 | 308, Some(Ok(to))) = (status.as_u16(), location) {
+        return Ok(Answer::Redirect(to.to_owned()));
     }
-    if !target.is_https {
-        return request(target, secret, None, stream).await;
-    }
-    request(target, secret, None, encrypt(stream, target, tls).await?).await
-}
-
-async fn encrypt(
-    stream: TcpStream,
-    target: &Target,
-    tls: Option<&Arc<ClientConfig>>,
-) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>, HttpError> {
-    let tls = tls.ok_or_else(|| HttpError::Tls(io::Error::other("no certificate is trusted")))?;
-    let name = ServerName::try_from(target.name().to_owned());
-    let name = name.map_err(|error| HttpError::Connect(io::Error::other(error)))?;
-    let shaken = TlsConnector::from(Arc::clone(tls)).connect(name, stream);
-    Ok(AbruptEnd(shaken.await.map_err(tls_error)?))
-}
-
-/// The error of a handshake, in plain words if the certificate is its cause.
-fn tls_error(error: io::Error) -> HttpError {
-    HttpError::Tls(match Refusal::of(&error) {
-        Some(refusal) => io::Error::new(error.kind(), format!("its certificate {refusal}")),
-        None => error,
-    })
-}
-
-/// The response of a server on this machine, with any status. There is no TLS, proxy or redirect.
-pub async fn get_local(host: &str, port: u16, path: &str) -> Result<Response<Bytes>, HttpError> {
-    let stream = (TcpStream::connect((host, port)).await).map_err(HttpError::Connect)?;
-    let target = Target {
-        is_https: false,
-        host: "localhost".to_owned(),
-        port,
-        path: path.to_owned(),
-    };
-    exchange(&target, None, None, stream, |_| true).await
-}
-
-/// `proxy` is at the other end of `stream`, and passes the request on.
-async fn request(
-    target: &Target,
-    secret: Option<&Confidential>,
-    proxy: Option<&Proxy>,
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-) -> Result<Answer, HttpError> {
-    let reads_body = match secret {
-        Some(_) => |status: StatusCode| status == StatusCode::OK || status.is_client_error(),
-        None => |status| status == StatusCode::OK,
-    };
-    let response = exchange(target, secret, proxy, stream, reads_body).await?;
-    let location = response.headers().get(LOCATION);
-    match (response.status().as_u16(), location.map(|it| it.to_str())) {
-        (300..=303 | 307 | 308, Some(Ok(to))) => Ok(Answer::Redirect(to.to_owned())),
-        (status, _) if status == 200 || secret.is_some() => {
-            Ok(Answer::Body(response.status(), response.body().clone()))
-        }
-        _ => Err(HttpError::Status(response.status())),
+    if status == StatusCode::OK || (secret.is_some() && status.is_client_error()) {
+        let body = read_body(response, MAX_BODY).await?.into_body();
+        Ok(Answer::Body(status, body))
+    } else if secret.is_some() {
+        Ok(Answer::Body(status, Bytes::new()))
+    } else {
+        Err(HttpError::Status(status))
     }
 }
 
-/// Send a request and receive its response. The body is empty unless the status is one that `reads_body` accepts.
-async fn exchange(
-    target: &Target,
-    secret: Option<&Confidential>,
-    proxy: Option<&Proxy>,
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    reads_body: fn(StatusCode) -> bool,
-) -> Result<Response<Bytes>, HttpError> {
-    let mut request = Request::get(match proxy {
-        Some(_) => format!("http://{}{}", target.authority(), target.path),
-        None => target.path.clone(),
-    });
-    if let Some(login) = proxy.and_then(|proxy| proxy.authorization.as_ref()) {
-        request = request.header(PROXY_AUTHORIZATION, login.reveal());
-    }
+fn request(target: &Target, secret: Option<&Confidential>) -> Result<Request<Bytes>, HttpError> {
+    let mut request = Request::get(target.url())
+        .header(HOST, target.authority())
+        .header(ACCEPT, "application/json, */*")
+        .header(USER_AGENT, "ottla");
     if let Some(login) = secret.and_then(|it| it.authorization.as_ref()) {
         request = request.header(AUTHORIZATION, login.reveal());
     }
     let body = secret.and_then(|it| it.form.clone());
     if body.is_some() {
-        request = (request.method(Method::POST))
-            .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        request = request.method(Method::POST).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
     }
-    let request = request
-        .header(HOST, target.authority())
-        .header(ACCEPT, "application/json, */*")
-        .header(USER_AGENT, "ottla")
-        .body(body.map_or_else(Bytes::new, Bytes::from))
-        .map_err(|error| HttpError::Answer(error.into()))?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let answer = async {
-        let (head, body) = sender
-            .send_request(request.map(Full::new))
-            .await?
-            .into_parts();
-        let body = match reads_body(head.status) {
-            true => {
-                let collected = Limited::new(body, MAX_BODY).collect().await;
-                collected.map_err(HttpError::Answer)?.to_bytes()
-            }
-            false => Bytes::new(),
-        };
-        Ok(Response::from_parts(head, body))
-    };
-    tokio::pin!(answer);
-    // The connection has to be driven until the answer is there.
-    tokio::select! {
-        answer = &mut answer => answer,
-        // It may end first, with the answer on its way.
-        _ = connection => answer.await,
-    }
+    let request = request.body(body.map_or_else(Bytes::new, Bytes::from));
+    request.map_err(|error| HttpError::Answer(error.to_string()))
 }
 
 #[cfg(test)]

@@ -212,7 +212,7 @@ fn uploads_ask_for_the_kms_key_and_go_through_the_proxy() {
         panic!("not two requests");
     };
     assert!(fake.endpoint.ends_with(target));
-    assert_eq!(tunnel["Proxy-Authorization"], "Basic dXNlcjpwQHNz");
+    assert_eq!(tunnel["proxy-authorization"], "Basic dXNlcjpwQHNz");
     assert_eq!(upload["x-amz-server-side-encryption"], "aws:kms");
     assert_eq!(
         upload["x-amz-server-side-encryption-aws-kms-key-id"],

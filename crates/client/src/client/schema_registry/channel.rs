@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::{Method, Request, Response};
+use ottla_http::{Client, read_body};
 use ottla_schema::limits::MAX_LIST_BYTES;
 use rustls::ClientConfig;
 use tokio::runtime::{Builder, Runtime};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::client::still_trying::{self, UNANSWERED};
 use crate::clock::{Clock, SystemClock};
-use crate::security::http_get::{Connection, HttpError};
+use crate::security::http_get::HttpError;
 
 /// A connection that was idle for longer is not used again. A firewall may have dropped it without a word, and a request
 /// on it would wait until its timeout.
@@ -22,8 +23,8 @@ const MAX_IDLE: Duration = Duration::from_secs(30);
 pub(super) struct Channel {
     /// It has a thread of its own, because the caller may be inside a runtime, which cannot run another one.
     runtime: Option<Runtime>,
-    /// The last connection, and the time until which it may be used.
-    kept: Option<(Connection, Instant)>,
+    /// The client with the last connection, and the time until which that may be used.
+    kept: Option<(Client, Instant)>,
 }
 
 /// Why a request has no response.
@@ -56,8 +57,8 @@ impl Channel {
         timeout: Duration,
     ) -> Result<Response<Bytes>, Failure> {
         // The server may close a kept connection at any moment, and then nobody knows whether the request has arrived.
-        let kept = self.kept.take().and_then(|(connection, until)| {
-            (is_repeatable(request.method()) && Instant::now() < until).then_some(connection)
+        let kept = self.kept.take().and_then(|(client, until)| {
+            (is_repeatable(request.method()) && Instant::now() < until).then_some(client)
         });
         let runtime = match &mut self.runtime {
             Some(runtime) => runtime,
@@ -74,14 +75,7 @@ impl Channel {
         let node = request.uri().authority().cloned();
         let (sender, receiver) = mpsc::channel();
         runtime.spawn(async move {
-            let mut was_sent = false;
-            let sent = exchange(kept, &request, tls.as_ref(), &mut was_sent);
-            let outcome = match tokio::time::timeout(timeout, sent).await {
-                Ok(Err(HttpError::Tls(error))) => Err(format!("the TLS handshake failed: {error}")),
-                Ok(outcome) => outcome.map_err(|error| error.to_string()),
-                Err(_) => Err("no answer in time".to_owned()),
-            };
-            let _ = sender.send(outcome.map_err(|reason| Failure { reason, was_sent }));
+            let _ = sender.send(exchange(kept, request, tls, timeout).await);
         });
         let answer = receiver.recv_timeout(UNANSWERED).or_else(|_| {
             if let Some(node) = node {
@@ -92,34 +86,46 @@ impl Channel {
             }
             receiver.recv()
         });
-        let (connection, response) = answer.map_err(|_| Failure {
+        let (client, response) = answer.map_err(|_| Failure {
             reason: "the request has failed".to_owned(),
             was_sent: true,
         })??;
-        self.kept = Some((connection, Instant::now() + MAX_IDLE));
+        self.kept = Some((client, Instant::now() + MAX_IDLE));
         Ok(response)
     }
 }
 
 /// A server closes a connection that is idle, so a request that fails on one that was kept is sent again on a new one.
 async fn exchange(
-    mut kept: Option<Connection>,
-    request: &Request<Bytes>,
-    tls: Option<&Arc<ClientConfig>>,
-    was_sent: &mut bool,
-) -> Result<(Connection, Response<Bytes>), HttpError> {
-    loop {
-        let (mut connection, is_new) = match kept.take() {
-            Some(connection) => (connection, false),
-            None => (Connection::open(request.uri(), tls).await?, true),
-        };
-        *was_sent = true;
-        match connection.send(request.clone(), 2 * MAX_LIST_BYTES).await {
-            Ok(response) => return Ok((connection, response)),
-            Err(error) if is_new => return Err(error),
-            Err(_) => {}
+    kept: Option<Client>,
+    request: Request<Bytes>,
+    tls: Option<Arc<ClientConfig>>,
+    timeout: Duration,
+) -> Result<(Client, Response<Bytes>), Failure> {
+    let deadline = Instant::now() + timeout;
+    let too_late = || "no answer in time".to_owned();
+    let had_connection = kept.is_some();
+    if let Some(client) = kept {
+        match timeout_at(deadline, attempt(&client, request.clone())).await {
+            Ok(Ok(response)) => return Ok((client, response)),
+            Ok(Err(_)) => {}
+            Err(_) => return Err(Failure { reason: too_late(), was_sent: true }),
         }
     }
+    let client = Client::new(tls, None);
+    let reason = match timeout_at(deadline, attempt(&client, request)).await {
+        Ok(Ok(response)) => return Ok((client, response)),
+        Ok(Err(error)) => match HttpError::from(error) {
+            HttpError::Tls(reason) => format!("the TLS handshake failed: {reason}"),
+            error => error.to_string(),
+        },
+        Err(_) => too_late(),
+    };
+    Err(Failure { reason, was_sent: had_connection || client.has_connected() })
+}
+
+async fn attempt(client: &Client, request: Request<Bytes>) -> Result<Response<Bytes>, ottla_http::Error> {
+    read_body(client.send(request).await?, 2 * MAX_LIST_BYTES).await
 }
 
 impl Drop for Channel {

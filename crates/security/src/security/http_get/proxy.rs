@@ -4,13 +4,14 @@
 use std::fmt;
 use std::net::IpAddr;
 
+use ottla_http::ProxyProtocol;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hyper::Uri;
 use percent_encoding::percent_decode_str;
 
 use super::url::Target;
-use crate::config::{Password, SystemProperties};
+use crate::config::{Endpoint, Password, SystemProperties};
 
 /// What Java reaches directly, in addition to `http.nonProxyHosts` unless that is empty.
 const LOCAL_HOSTS: &str = "localhost|127.*|[::1]|0.0.0.0|[::0]";
@@ -25,19 +26,13 @@ pub(super) struct InvalidProxy(&'static str);
 /// A proxy server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Proxy {
-    pub(super) protocol: Protocol,
+    pub(super) protocol: ProxyProtocol,
     pub(super) host: String,
     pub(super) port: u16,
     /// The value of `Proxy-Authorization`.
     pub(super) authorization: Option<Password>,
     /// The property or variable that names it.
     pub(super) setting: &'static str,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Protocol {
-    Http,
-    Socks5,
 }
 
 /// How to reach an address.
@@ -64,15 +59,15 @@ const EXCEPTIONS: [&str; 2] = ["no_proxy", "NO_PROXY"];
 
 /// The properties for host and port, the default port unless it is the scheme's, and the protocol. The first two apply only
 /// to their scheme.
-const PROPERTIES: [(&str, &str, Option<u16>, Protocol); 4] = [
-    ("https.proxyHost", "https.proxyPort", None, Protocol::Http),
-    ("http.proxyHost", "http.proxyPort", None, Protocol::Http),
-    ("proxyHost", "proxyPort", None, Protocol::Http),
+const PROPERTIES: [(&str, &str, Option<u16>, ProxyProtocol); 4] = [
+    ("https.proxyHost", "https.proxyPort", None, ProxyProtocol::Http),
+    ("http.proxyHost", "http.proxyPort", None, ProxyProtocol::Http),
+    ("proxyHost", "proxyPort", None, ProxyProtocol::Http),
     (
         "socksProxyHost",
         "socksProxyPort",
         Some(1080),
-        Protocol::Socks5,
+        ProxyProtocol::Socks5,
     ),
 ];
 
@@ -158,6 +153,14 @@ impl Proxies {
 }
 
 impl Proxy {
+    /// `None` if the host is not a valid name or address.
+    pub(super) fn for_client(&self) -> Option<ottla_http::Proxy> {
+        let address = Endpoint { host: self.host.clone(), port: self.port };
+        let address = format!("http://{address}").parse().ok()?;
+        let login = self.authorization.as_ref().map(Password::reveal);
+        Some(ottla_http::Proxy::new(self.protocol, address, login))
+    }
+
     /// Parse `[scheme://][user:password@]host[:port]`.
     fn parse(setting: &'static str, address: &str) -> Option<Self> {
         let (scheme, rest) = address.split_once("://").unwrap_or(("http", address));
@@ -166,8 +169,8 @@ impl Proxy {
             None => (None, rest),
         };
         let (protocol, default_port) = match scheme.to_ascii_lowercase().as_str() {
-            "http" => (Protocol::Http, 80),
-            "socks5" | "socks5h" if login.is_none() => (Protocol::Socks5, 1080),
+            "http" => (ProxyProtocol::Http, 80),
+            "socks5" | "socks5h" if login.is_none() => (ProxyProtocol::Socks5, 1080),
             _ => return None,
         };
         let url: Uri = format!("http://{rest}").parse().ok()?;

@@ -1,10 +1,11 @@
 use std::sync::Mutex;
 
+use ottla_http::ProxyProtocol;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::{RootCertStore, ServerConfig};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
-use tokio::net::TcpListener;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy_bidirectional};
+use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
 use super::*;
@@ -218,7 +219,7 @@ async fn only_the_proxy_of_a_variable_is_optional() {
         stream.write_all(b"HTTP/1.1 403 No\r\n\r\n").await.unwrap();
     };
     let proxy = Proxy {
-        protocol: Protocol::Http,
+        protocol: ProxyProtocol::Http,
         host: "127.0.0.1".to_owned(),
         port: listen(refuse).await,
         authorization: None,
@@ -233,7 +234,7 @@ async fn only_the_proxy_of_a_variable_is_optional() {
         .unwrap_err();
     let error = error.to_string();
     assert!(
-        error.contains("(the setting)") && error.contains("answered 403"),
+        error.contains("(the setting)") && error.contains("tunnel error"),
         "{error}"
     );
 }

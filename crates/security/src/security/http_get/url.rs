@@ -43,6 +43,12 @@ impl Target {
         }
     }
 
+    /// The whole address.
+    pub(super) fn url(&self) -> String {
+        let scheme = if self.is_https { "https" } else { "http" };
+        format!("{scheme}://{}{}", self.authority(), self.path)
+    }
+
     /// A redirect must not expose the request more than this address does.
     pub(super) fn may_redirect_to(&self, next: &Self) -> bool {
         next.is_https || (!self.is_https && (is_loopback(&next.host) || !is_loopback(&self.host)))
@@ -51,8 +57,7 @@ impl Target {
     /// Where the `Location` of an answer to this address leads.
     pub(super) fn resolve(&self, location: &str) -> Option<Self> {
         let location = location.split('#').next()?.trim();
-        let scheme = if self.is_https { "https" } else { "http" };
-        let base = Url::parse(&format!("{scheme}://{}{}", self.authority(), self.path));
+        let base = Url::parse(&self.url());
         let url = base
             .ok()
             .filter(|_| !location.is_empty())?
