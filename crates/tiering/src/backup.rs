@@ -8,7 +8,6 @@
 //! The index is written last, so a backup exists only when it is complete.
 
 use std::collections::HashSet;
-use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -321,9 +320,5 @@ fn walk(root: &Path, below: &str, files: &mut Vec<Entry>) -> io::Result<()> {
 }
 
 fn hex(digest: Context) -> String {
-    let mut text = String::new();
-    for byte in digest.finish().as_ref() {
-        let _infallible = write!(text, "{byte:02x}");
-    }
-    text
+    hex::encode(digest.finish())
 }

@@ -184,12 +184,7 @@ pub fn deserialized(bytes: &[u8]) -> Option<(&'static str, String)> {
 /// The bytes of a text such as `0x00ff`.
 fn hex(text: &str) -> Option<Vec<u8>> {
     let digits = text.strip_prefix("0x")?.replace(' ', "");
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    let pairs = digits.as_bytes().chunks(2);
-    let bytes = pairs.map(|pair| u8::try_from(digit(&pair[0])? * 16 + digit(pair.get(1)?)?).ok());
-    bytes
-        .collect::<Option<Vec<u8>>>()
-        .filter(|bytes| !bytes.is_empty())
+    hex::decode(digits).ok().filter(|bytes| !bytes.is_empty())
 }
 
 #[cfg(test)]

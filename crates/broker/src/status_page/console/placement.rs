@@ -224,7 +224,7 @@ impl Route<'_> {
     /// The partition of the destination that has the newest value of this key, if a short search finds the key. After
     /// partitions were added, it can have values in several, of which a tombstone deletes only one.
     fn partition_of(&mut self, key: &[u8], is_tombstone: bool) -> Option<i64> {
-        let hex = String::from_iter(key.iter().map(|byte| format!("{byte:02x}")));
+        let hex = hex::encode(key);
         let line = reading(self.session, self.to, usize::MAX)?.option("key", format!("0x{hex}"));
         let found = self.session.glance(self.to, &line, self.limit)?;
         let found = found

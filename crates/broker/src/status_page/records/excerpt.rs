@@ -188,7 +188,7 @@ impl Excerpt {
             Some(text) => marked(&self.readable(text), filter),
             None => html! {
                 i { "0x" }
-                @for byte in &self.bytes { (format_args!("{byte:02x}")) }
+                (hex::encode(&self.bytes))
                 @if let Some((kind, value)) = deserialized(&self.bytes).filter(|_| !self.is_cut()) {
                     " " i { "as " (kind) } " " (value)
                 }

@@ -3,8 +3,6 @@
 //!
 //! `x509-parser` does not print them, because its text differs from Java's.
 
-use std::fmt::Write;
-
 use unicode_normalization::UnicodeNormalization;
 use x509_parser::der_parser::asn1_rs::{Any, Class, FromDer, Oid, Tag, ToDer, oid};
 use x509_parser::x509::AttributeTypeAndValue;
@@ -202,12 +200,7 @@ fn escape(text: &str) -> String {
 
 /// The encoding of `value` after `#`.
 fn hex(value: &Any<'_>) -> String {
-    let mut text = "#".to_owned();
-    for byte in value.to_der_vec().unwrap_or_default() {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
+    format!("#{}", hex::encode(value.to_der_vec().unwrap_or_default()))
 }
 
 #[cfg(test)]

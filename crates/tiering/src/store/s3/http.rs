@@ -72,10 +72,7 @@ impl Http {
             .get("x-amz-content-sha256")?
             .to_str()
             .ok()?;
-        let bytes = (0..digest.len())
-            .step_by(2)
-            .map(|at| u8::from_str_radix(digest.get(at..at + 2)?, 16).ok());
-        let digest: Option<Vec<u8>> = bytes.collect();
+        let digest = hex::decode(digest).ok();
         let keys = self.keys.get()?.upgrade()?.get_credential().await.ok()?;
         request.headers_mut().remove(AUTHORIZATION);
         *request.uri_mut() = to;

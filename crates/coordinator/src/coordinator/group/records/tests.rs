@@ -6,10 +6,7 @@ use ottla_protocol::ids::TopicId;
 use uuid::Uuid;
 
 fn bytes(hex: &str) -> Vec<u8> {
-    (0..hex.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap())
-        .collect()
+    hex::decode(hex).unwrap()
 }
 
 fn topic_id() -> TopicId {

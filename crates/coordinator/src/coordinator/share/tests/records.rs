@@ -7,10 +7,7 @@ use crate::coordinator::record::{CoordinatorRecord, EncodedRecord};
 use crate::coordinator::share::records::*;
 
 fn bytes(hex: &str) -> Vec<u8> {
-    (0..hex.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap())
-        .collect()
+    hex::decode(hex).unwrap()
 }
 
 #[test]

@@ -11,10 +11,7 @@ use ottla_protocol::schema::DecodeError;
 const KEY: &str = "0000000574782dc3a9";
 
 fn bytes(hex: &str) -> Vec<u8> {
-    (0..hex.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap())
-        .collect()
+    hex::decode(hex).unwrap()
 }
 
 fn key() -> TransactionLogKey {

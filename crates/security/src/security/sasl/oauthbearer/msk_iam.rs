@@ -125,7 +125,7 @@ fn signed_url(region: &str, keys: &AccessKeys, now: OffsetDateTime) -> String {
         Some(format!("{name}={}", utf8_percent_encode(value?, RESERVED)))
     };
     let query = Vec::from_iter(parameters.into_iter().filter_map(pair)).join("&");
-    let hash = |text: &str| hex(digest::digest(&digest::SHA256, text.as_bytes()).as_ref());
+    let hash = |text: &str| hex::encode(digest::digest(&digest::SHA256, text.as_bytes()));
     let request = format!("GET\n/\n{query}\nhost:{host}\n\nhost\n{}", hash(""));
     let signed = format!(
         "{ALGORITHM}\n{time}\n{}\n{}",
@@ -141,12 +141,8 @@ fn signed_url(region: &str, keys: &AccessKeys, now: OffsetDateTime) -> String {
         .fold(format!("AWS4{}", keys.secret.0).into_bytes(), sign);
     format!(
         "https://{host}/?{query}&X-Amz-Signature={}",
-        hex(&sign(key, &signed))
+        hex::encode(sign(key, &signed))
     )
-}
-
-fn hex(bytes: &[u8]) -> String {
-    Vec::from_iter(bytes.iter().map(|byte| format!("{byte:02x}"))).concat()
 }
 
 #[cfg(test)]
