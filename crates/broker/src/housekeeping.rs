@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::key_name;
 use ottla_storage::Journal;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
@@ -133,12 +132,10 @@ pub fn start(broker: &Arc<Broker>) {
         period(replication.replica_high_watermark_checkpoint_interval_ms),
         PartitionManager::checkpoint_high_watermarks,
     );
-    let expiry_ms = broker
-        .config()
-        .limit(key_name!("producer.id.expiration.check.interval.ms"));
+    let expiry_ms = broker.config().log.producer_id_expiration_check_interval_ms;
     job(
         "expire producers",
-        Duration::from_millis(expiry_ms.unwrap_or(1) as u64),
+        Duration::from_millis(expiry_ms.unsigned_abs().into()),
         PartitionManager::expire_producers,
     );
     delegation_tokens::start(broker);
@@ -173,7 +170,7 @@ pub(crate) fn start_controller(controller: &Arc<Broker>) {
 /// The time until the first run of a job with this `period`. Apache Kafka waits for the default even if the period is shorter.
 fn initial_delay(config: &BrokerConfig, period: Duration) -> Duration {
     const KEY: &str = "log.initial.task.delay.ms";
-    let delay = Duration::from_millis(config.limit(KEY).unwrap_or(0) as u64);
+    let delay = Duration::from_millis(config.log.log_initial_task_delay_ms.unsigned_abs());
     if config.setting(KEY).is_some() {
         delay
     } else {

@@ -13,7 +13,6 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 
-use ottla_config::key_name;
 use socket2::SockRef;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -44,7 +43,7 @@ pub(super) struct SocketMemory {
 
 impl SocketMemory {
     pub(super) fn new(config: &BrokerConfig) -> Self {
-        let limit = config.limit(key_name!("ottla.socket.memory.bytes"));
+        let limit = config.ottla.ottla_socket_memory_bytes.map(|bytes| bytes as usize);
         let places = |each| limit.map(|limit| Arc::new(Semaphore::new(limit / 2 / each)));
         // With -1, the operator asks for the kernel's sizes.
         let may_fix = config.network.socket_receive_buffer_bytes != -1;

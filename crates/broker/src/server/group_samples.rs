@@ -7,7 +7,6 @@
 
 use std::sync::{Arc, Mutex, Weak};
 
-use ottla_config::key_name;
 use tokio::runtime::Handle;
 
 use crate::broker::Broker;
@@ -37,10 +36,7 @@ impl GroupSamples {
             groups: Arc::downgrade(&broker.parts().groups),
             leaders: Arc::downgrade(broker.leaders()),
             counts: LastCounts::default(),
-            max_offsets: (broker
-                .config()
-                .limit(key_name!("ottla.metrics.group.offsets.max")))
-            .unwrap_or(usize::MAX),
+            max_offsets: broker.config().ottla.ottla_metrics_group_offsets_max as usize,
         }
     }
 }

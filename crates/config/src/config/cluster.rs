@@ -6,7 +6,6 @@ use ottla_protocol::ids::BrokerId;
 use ottla_quorum::limits::{MAX_MESSAGE_LEN, MAX_VOTERS};
 
 use super::{BrokerConfig, Endpoint, Listener, Listeners, SecurityProtocol};
-use crate::key_name;
 
 /// A listener of other nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +50,7 @@ impl BrokerConfig {
     }
 
     pub(super) fn is_set_up_as_voter(&self) -> bool {
-        let is_enabled = self.is_true(key_name!("ottla.controller.listener.enable"));
+        let is_enabled = self.quorum.ottla_controller_listener_enable;
         !self.joins_cluster() && (is_enabled || !self.is_broker() || self.lists_other_voters())
     }
 
@@ -66,40 +65,32 @@ impl BrokerConfig {
 
     /// `controller.quorum.fetch.timeout.ms`.
     pub fn quorum_fetch_timeout(&self) -> Duration {
-        Duration::from_millis(self.count(key_name!("controller.quorum.fetch.timeout.ms")))
+        Duration::from_millis(self.quorum.controller_quorum_fetch_timeout_ms.unsigned_abs().into())
     }
 
     /// `metadata.max.idle.interval.ms`; `None` if no no-op records are written.
     pub fn metadata_max_idle_interval(&self) -> Option<Duration> {
-        let ms = self.count(key_name!("metadata.max.idle.interval.ms"));
+        let ms = u64::from(self.quorum.metadata_max_idle_interval_ms.unsigned_abs());
         (ms > 0).then(|| Duration::from_millis(ms))
     }
 
     /// `leader.imbalance.check.interval.seconds`; `None` without `auto.leader.rebalance.enable`.
     pub fn leader_imbalance_check_interval(&self) -> Option<Duration> {
-        let seconds = self.count(key_name!("leader.imbalance.check.interval.seconds"));
-        (self.is_true(key_name!("auto.leader.rebalance.enable")))
+        let seconds = self.replication.leader_imbalance_check_interval_seconds.unsigned_abs();
+        self.replication.auto_leader_rebalance_enable
             .then(|| Duration::from_secs(seconds))
     }
 
     /// `unclean.leader.election.interval.ms`.
     #[doc(hidden)]
     pub fn unclean_election_interval(&self) -> Duration {
-        Duration::from_millis(self.count(key_name!("unclean.leader.election.interval.ms")))
+        Duration::from_millis(self.replication.unclean_leader_election_interval_ms.unsigned_abs())
     }
 
     /// `controlled.shutdown.enable`.
     #[doc(hidden)]
     pub fn has_controlled_shutdown(&self) -> bool {
-        self.is_true(key_name!("controlled.shutdown.enable"))
-    }
-
-    fn is_true(&self, name: &str) -> bool {
-        self.get(name).is_some_and(|value| value == "true")
-    }
-
-    fn count(&self, name: &str) -> u64 {
-        (self.get(name).and_then(|value| value.parse().ok())).unwrap_or(0)
+        self.node.controlled_shutdown_enable
     }
 
     /// Whether this node is a broker, and not only a controller.
@@ -240,8 +231,8 @@ impl BrokerConfig {
         let uses_sasl = self
             .controller_listener()
             .is_ok_and(|it| it.protocol.uses_sasl());
-        let mechanism = self.get(key_name!("sasl.mechanism.controller.protocol"));
-        if uses_sasl && mechanism.is_some_and(|name| name.starts_with("SCRAM")) {
+        let mechanism = &self.sasl.sasl_mechanism_controller_protocol;
+        if uses_sasl && mechanism.starts_with("SCRAM") {
             faults.push(
                 "voters cannot log in with SCRAM, because its users are part of the metadata that they do not have yet: set \
                  sasl.mechanism.controller.protocol=PLAIN, or use SSL with client certificates"

@@ -22,10 +22,7 @@ impl BrokerConfig {
     /// `None` if the console is off. The error says what to change.
     #[doc(hidden)]
     pub fn console(&self) -> Result<Option<ConsoleLogin<'_>>, String> {
-        let password = self.setting(PASSWORD_KEY).and_then(|it| match &it.value {
-            Value::Password(password) => Some(password),
-            _ => None,
-        });
+        let password = self.ottla.ottla_http_console_password.as_ref();
         let enabled = self
             .setting(KEY)
             .map(|it| (it.value == Value::Boolean(true), &it.origin));

@@ -57,15 +57,15 @@ config_keys! {
         share_auto_offset_reset: String, "share.auto.offset.reset" = "latest", ClusterWide, OffsetReset, Applied;
         /// Whether a share group reads records of open and aborted transactions.
         share_isolation_level: String, "share.isolation.level" = "read_uncommitted", ClusterWide, OneOf(&["read_committed", "read_uncommitted"]), Applied;
-    }
-    without_field {
         /// Interval at which streams group members report their task offsets, in ms.
-        Int "streams.task.offset.interval.ms" = 60000, ClusterWide, AtLeast(1), Applied, from [same("group.streams.task.offset.interval.ms")];
+        streams_task_offset_interval_ms: i32, "streams.task.offset.interval.ms" = 60000, ClusterWide, AtLeast(1), Applied, from [same("group.streams.task.offset.interval.ms")];
         /// Lag up to which a warm-up task counts as caught up, in offsets.
-        Long "streams.acceptable.recovery.lag" = 10000, ClusterWide, AtLeast(0), Applied, from [same("group.streams.acceptable.recovery.lag")];
+        streams_acceptable_recovery_lag: i64, "streams.acceptable.recovery.lag" = 10000, ClusterWide, AtLeast(0), Applied, from [same("group.streams.acceptable.recovery.lag")];
         /// Maximum number of warm-up tasks in a streams group. With 0, a task moves at once, and its new owner restores the
         /// state before it processes records.
-        Int "streams.num.warmup.replicas" = 0, ClusterWide, AtLeast(0), Applied, from [same("group.streams.num.warmup.replicas")];
+        streams_num_warmup_replicas: i32, "streams.num.warmup.replicas" = 0, ClusterWide, AtLeast(0), Applied, from [same("group.streams.num.warmup.replicas")];
+    }
+    without_field {
         /// Whether another thread computes the assignments of a consumer group.
         Boolean "consumer.assignor.offload.enable" = true, ClusterWide, Any, NoEffect;
         /// Whether another thread computes the assignments of a share group.
@@ -85,12 +85,9 @@ pub const INTERNAL_KEYS: [&str; 6] = [
     "share.assignor.offload.enable",
     "streams.assignor.offload.enable",
 ];
-#[doc(hidden)]
-pub const TASK_OFFSET_INTERVAL: &str = "streams.task.offset.interval.ms";
-#[doc(hidden)]
-pub const ACCEPTABLE_RECOVERY_LAG: &str = "streams.acceptable.recovery.lag";
-#[doc(hidden)]
-pub const NUM_WARMUP_REPLICAS: &str = "streams.num.warmup.replicas";
+const TASK_OFFSET_INTERVAL: &str = "streams.task.offset.interval.ms";
+const ACCEPTABLE_RECOVERY_LAG: &str = "streams.acceptable.recovery.lag";
+const NUM_WARMUP_REPLICAS: &str = "streams.num.warmup.replicas";
 
 /// All keys, ordered by name.
 pub static GROUP_KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
@@ -189,17 +186,6 @@ pub fn effective(overrides: &BTreeMap<String, String>, fixed: &BrokerConfig) -> 
         }
     }
     config
-}
-
-/// As [`effective`], for a number that [`DynamicGroupConfig`] has no field for.
-#[doc(hidden)]
-pub fn effective_number(
-    name: &str,
-    overrides: &BTreeMap<String, String>,
-    fixed: &BrokerConfig,
-) -> Option<i64> {
-    let key = KEYS.iter().find(|key| key.name == name)?;
-    effective_value(key, overrides, fixed)?.as_i64()
 }
 
 fn effective_value(
@@ -363,10 +349,10 @@ mod tests {
         let own = |value| set(&[(TASK_OFFSET_INTERVAL, value)]);
         assert!(validate_group(&own("14999"), &broker).is_err());
         assert_eq!(validate_group(&own("900000"), &broker), Ok(()));
-        let interval = |own| effective_number(TASK_OFFSET_INTERVAL, &own, &broker);
-        assert_eq!(interval(set(&[])), Some(60_000));
-        assert_eq!(interval(own("900000")), Some(900_000));
-        assert_eq!(interval(own("1")), Some(15_000));
+        let interval = |own| effective(&own, &broker).streams_task_offset_interval_ms;
+        assert_eq!(interval(set(&[])), 60_000);
+        assert_eq!(interval(own("900000")), 900_000);
+        assert_eq!(interval(own("1")), 15_000);
     }
 
     #[test]

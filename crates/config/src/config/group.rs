@@ -59,6 +59,8 @@ config_keys! {
         /// Maximum memory for all groups, their committed offsets and the progress of share groups, in bytes. The
         /// broker refuses new groups when 75 % of this memory is in use.
         ottla_group_offsets_memory_bytes: i64, "ottla.group.offsets.memory.bytes" = 1073741824, ReadOnly, AtLeast(1_048_576), Applied;
+        /// Compression of the batches in __consumer_offsets: 0 is none, 1 gzip, 2 snappy, 3 lz4 and 4 zstd.
+        offsets_topic_compression_codec: i32, "offsets.topic.compression.codec" = 0, ReadOnly, Any, Applied;
     }
     without_field {
         /// Number of threads of the group coordinator. In Ottla, each partition of the coordinator is an asynchronous
@@ -80,8 +82,6 @@ config_keys! {
         Int "group.streams.num.standby.replicas" = 0, ReadOnly, AtLeast(0), Applied;
         /// Maximum number of standby replicas that a streams group can be configured with.
         Int "group.streams.max.standby.replicas" = 2, ReadOnly, AtLeast(0), Applied;
-        /// Compression of the batches in __consumer_offsets: 0 is none, 1 gzip, 2 snappy, 3 lz4 and 4 zstd.
-        Int "offsets.topic.compression.codec" = 0, ReadOnly, Any, Applied;
         /// Batch size for loading offsets, in bytes.
         Int "offsets.load.buffer.size" = 5242880, ReadOnly, AtLeast(1), NoEffect;
         /// Minimum time between two assignments in a consumer group, in ms.

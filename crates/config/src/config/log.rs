@@ -38,13 +38,13 @@ config_keys! {
         log_cleaner_backoff_ms: i64, "log.cleaner.backoff.ms" = 15000, ClusterWide, AtLeast(0), Applied;
         /// How long the state of an inactive producer is kept, in ms.
         producer_id_expiration_ms: i32, "producer.id.expiration.ms" = 86400000, ClusterWide, AtLeast(1), Applied;
-    }
-    without_field {
         /// Delay between startup and the first retention check and checkpoint, in ms. If unset, a task with a shorter
         /// interval first runs after that interval.
-        Long "log.initial.task.delay.ms" = 30000, ReadOnly, AtLeast(0), Applied;
+        log_initial_task_delay_ms: i64, "log.initial.task.delay.ms" = 30000, ReadOnly, AtLeast(0), Applied;
         /// Interval between checks for producers that have been inactive for producer.id.expiration.ms, in ms.
-        Int "producer.id.expiration.check.interval.ms" = 600000, ReadOnly, AtLeast(1), Applied;
+        producer_id_expiration_check_interval_ms: i32, "producer.id.expiration.check.interval.ms" = 600000, ReadOnly, AtLeast(1), Applied;
+    }
+    without_field {
         /// How long a broker keeps running if a data directory has failed and the broker cannot report that to the
         /// controller, in ms.
         Long "log.dir.failure.timeout.ms" = 30000, ReadOnly, AtLeast(1), NoEffect;

@@ -26,6 +26,9 @@ config_keys! {
         /// Log directories that receive no new partitions; each must be listed in `log.dirs`. `*` cordons all of them,
         /// so the broker receives no new replicas.
         cordoned_log_dirs: Vec<String>, "cordoned.log.dirs" = "", PerBroker, Any, Applied;
+        /// Whether the broker transfers partition leadership before it shuts down. With `false` it stops sooner, but
+        /// its partitions are unavailable until the controller detects that it is gone.
+        controlled_shutdown_enable: bool, "controlled.shutdown.enable" = true, ReadOnly, Any, Applied;
     }
     without_field {
         /// Legacy name for node.id.
@@ -42,9 +45,6 @@ config_keys! {
         Int "num.io.threads" = 8, ClusterWide, AtLeast(1), NoEffect;
         /// Number of network threads per listener. Ottla's runtime always has one thread per core.
         Int "num.network.threads" = 3, ClusterWide, AtLeast(1), NoEffect;
-        /// Whether the broker transfers partition leadership before it shuts down. With `false` it stops sooner, but
-        /// its partitions are unavailable until the controller detects that it is gone.
-        Boolean "controlled.shutdown.enable" = true, ReadOnly, Any, Applied;
         /// How long a broker tries to register with the controller, in ms. Ottla keeps trying without a time limit.
         Int "initial.broker.registration.timeout.ms" = 60000, ReadOnly, Any, NoEffect;
         /// Whether the broker advertises API versions that are not stable in Apache Kafka. Ottla never advertises them.

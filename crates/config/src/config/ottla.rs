@@ -95,30 +95,35 @@ config_keys! {
         ottla_log_kafka_start_lines: bool, "ottla.log.kafka.start.lines" = false, ReadOnly, Any, Applied;
         /// Log level, or filter directives such as `info,ottla_broker::network=debug`. RUST_LOG takes precedence.
         ottla_log_level: String, "ottla.log.level" = "info", ReadOnly, NonEmpty, Applied;
-    }
-    without_field {
         /// Whether the Metadata response that auto-creates a topic already includes its partitions. With `false`, the
         /// client gets UNKNOWN_TOPIC_OR_PARTITION and retries, as with Apache Kafka.
-        Boolean "ottla.auto.create.topics.at.once" = true, ReadOnly, Any, Applied;
+        ottla_auto_create_topics_at_once: bool, "ottla.auto.create.topics.at.once" = true, ReadOnly, Any, Applied;
         /// Which replicas must fsync a record before it is committed, when a partition has three or more replicas and
         /// all are in sync: a `majority`, or `all`. With `all`, a stall on any one disk delays producers.
-        String "ottla.commit.disks" = "majority", ReadOnly, OneOf(&["majority", "all"]), Applied;
+        ottla_commit_disks: String, "ottla.commit.disks" = "majority", ReadOnly, OneOf(&["majority", "all"]), Applied;
+        /// Memory for socket buffers larger than Apache Kafka's, in bytes. Once it is used up, additional connections
+        /// with a backlog get small buffers. Unlimited by default.
+        ottla_socket_memory_bytes: Option<i64>, "ottla.socket.memory.bytes" = null, ReadOnly, AtLeast(0), Applied;
+        /// Maximum size of a producer's record after decompression, in bytes, unless max.decompressed.message.bytes is
+        /// set or max.message.bytes is larger. Larger batches, and records above a quarter of it, are checked one at a
+        /// time. By default there is no limit.
+        ottla_decompression_memory_bytes: Option<i64>, "ottla.decompression.memory.bytes" = null, ReadOnly, AtLeast(1_048_576), Applied;
+        /// Maximum memory for all fetch sessions, in bytes. Consumers get no new session when 75 % of it is in use.
+        ottla_fetch_sessions_memory_bytes: i64, "ottla.fetch.sessions.memory.bytes" = 209715200, ReadOnly, AtLeast(1_048_576), Applied;
+        /// Maximum number of committed offsets with their own metric series. Additional groups report only per-topic
+        /// sums. Active groups take priority.
+        ottla_metrics_group_offsets_max: i32, "ottla.metrics.group.offsets.max" = 50000, ReadOnly, AtLeast(0), Applied;
+        /// Console password for a broker without authentication. Setting it enables the console.
+        ottla_http_console_password: Option<Password>, "ottla.http.console.password" = null, ReadOnly, Any, Applied;
+        /// Path prefix under which a reverse proxy serves the status page, such as `/kafka`. The proxy may strip it or
+        /// pass it through.
+        ottla_http_path_prefix: String, "ottla.http.path.prefix" = "", ReadOnly, Any, Applied;
+    }
+    without_field {
         /// Memory budget of the node, in bytes. Defaults to its cgroup (container) limit, or else to half of the RAM.
         /// Buffers get fixed shares of it and all kinds of state share one pool, unless their own keys are set. 0 means
         /// no limit.
         Long "ottla.memory.bytes" = null, ReadOnly, AtLeast(0), Applied;
-        /// Memory for socket buffers larger than Apache Kafka's, in bytes. Once it is used up, additional connections
-        /// with a backlog get small buffers. Unlimited by default.
-        Long "ottla.socket.memory.bytes" = null, ReadOnly, AtLeast(0), Applied;
-        /// Maximum size of a producer's record after decompression, in bytes, unless max.decompressed.message.bytes is
-        /// set or max.message.bytes is larger. Larger batches, and records above a quarter of it, are checked one at a
-        /// time. By default there is no limit.
-        Long "ottla.decompression.memory.bytes" = null, ReadOnly, AtLeast(1_048_576), Applied;
-        /// Maximum memory for all fetch sessions, in bytes. Consumers get no new session when 75 % of it is in use.
-        Long "ottla.fetch.sessions.memory.bytes" = 209715200, ReadOnly, AtLeast(1_048_576), Applied;
-        /// Maximum number of committed offsets with their own metric series. Additional groups report only per-topic
-        /// sums. Active groups take priority.
-        Int "ottla.metrics.group.offsets.max" = 50000, ReadOnly, AtLeast(0), Applied;
         /// How long a disk write may block before the disk counts as hung, in ms. The broker leaves the cluster while
         /// the disk hangs. 0 disables this.
         Long "ottla.disk.hang.ms" = 7000, ClusterWide, AtLeast(0), Applied;
@@ -153,10 +158,5 @@ config_keys! {
         /// groups. With SASL, they authenticate as Kafka users. Otherwise they need the token that the node prints at
         /// startup, or ottla.http.console.password.
         Boolean "ottla.http.console.enable" = false, ReadOnly, Any, Applied;
-        /// Console password for a broker without authentication. Setting it enables the console.
-        Password "ottla.http.console.password" = null, ReadOnly, Any, Applied;
-        /// Path prefix under which a reverse proxy serves the status page, such as `/kafka`. The proxy may strip it or
-        /// pass it through.
-        String "ottla.http.path.prefix" = "", ReadOnly, Any, Applied;
     }
 }

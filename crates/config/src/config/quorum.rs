@@ -47,32 +47,32 @@ config_keys! {
         /// limit applies on the node that is the controller. That node refuses new topics and partitions when 75 % of
         /// this memory is in use.
         ottla_metadata_memory_bytes: i64, "ottla.metadata.memory.bytes" = "4294967296", ReadOnly, AtLeast(1_048_576), Applied;
+        /// How long a voter waits to hear from the leader before it starts an election, in ms. A leader resigns if it
+        /// has not heard from a majority of the voters for 1.5 times this long. If this key is not set and the leader's
+        /// process ends, the voters elect a new leader without waiting for the timeout.
+        controller_quorum_fetch_timeout_ms: i32, "controller.quorum.fetch.timeout.ms" = 2000, ReadOnly, AtLeast(0), Applied;
+        /// Interval at which the controller of a cluster writes no-op records while it is idle, in ms. With 0 it writes
+        /// none.
+        metadata_max_idle_interval_ms: i32, "metadata.max.idle.interval.ms" = 500, ReadOnly, AtLeast(0), Applied;
+        /// Whether a node with both roles runs as a quorum of one voter when controller.quorum.voters lists no other
+        /// node. The node then opens its controller listeners, so that other brokers can join. Otherwise it runs as a
+        /// single node. If the key is not set, a new node enables it when it has a controller listener and its settings
+        /// ask for more than one replica.
+        ottla_controller_listener_enable: bool, "ottla.controller.listener.enable" = false, ReadOnly, Any, Applied;
+        /// Whether voters started on the directories of Apache Kafka's controllers take over that cluster, in a
+        /// migration. They do so only once all of those controllers have been replaced. Afterwards the key has no
+        /// effect.
+        ottla_metadata_import_enable: bool, "ottla.metadata.import.enable" = false, ReadOnly, Any, Applied;
     }
     without_field {
         /// Timeout for an election, in ms.
         Int "controller.quorum.election.timeout.ms" = 1000, ReadOnly, AtLeast(0), NoEffect;
-        /// How long a voter waits to hear from the leader before it starts an election, in ms. A leader resigns if it
-        /// has not heard from a majority of the voters for 1.5 times this long. If this key is not set and the leader's
-        /// process ends, the voters elect a new leader without waiting for the timeout.
-        Int "controller.quorum.fetch.timeout.ms" = 2000, ReadOnly, AtLeast(0), Applied;
         /// Maximum backoff between two elections, in ms.
         Int "controller.quorum.election.backoff.max.ms" = 1000, ReadOnly, AtLeast(0), NoEffect;
         /// How long the leader batches metadata writes before it appends them, in ms.
         Int "controller.quorum.append.linger.ms" = 25, ReadOnly, AtLeast(0), NoEffect;
         /// Backoff before a quorum request is retried, in ms.
         Int "controller.quorum.retry.backoff.ms" = 20, ReadOnly, AtLeast(0), NoEffect;
-        /// Interval at which the controller of a cluster writes no-op records while it is idle, in ms. With 0 it writes
-        /// none.
-        Int "metadata.max.idle.interval.ms" = 500, ReadOnly, AtLeast(0), Applied;
-        /// Whether a node with both roles runs as a quorum of one voter when controller.quorum.voters lists no other
-        /// node. The node then opens its controller listeners, so that other brokers can join. Otherwise it runs as a
-        /// single node. If the key is not set, a new node enables it when it has a controller listener and its settings
-        /// ask for more than one replica.
-        Boolean "ottla.controller.listener.enable" = false, ReadOnly, Any, Applied;
-        /// Whether voters started on the directories of Apache Kafka's controllers take over that cluster, in a
-        /// migration. They do so only once all of those controllers have been replaced. Afterwards the key has no
-        /// effect.
-        Boolean "ottla.metadata.import.enable" = false, ReadOnly, Any, Applied;
         /// Whether a controller joins a dynamic quorum automatically.
         Boolean "controller.quorum.auto.join.enable" = false, ReadOnly, Any, NoEffect;
     }

@@ -30,18 +30,18 @@ config_keys! {
         replica_selector_class: Option<String>, "replica.selector.class" = null, ReadOnly, Any, BuiltIn("org.apache.kafka.common.replica.RackAwareReplicaSelector");
         /// Interval at which high watermarks are checkpointed, in ms.
         replica_high_watermark_checkpoint_interval_ms: i64, "replica.high.watermark.checkpoint.interval.ms" = 5000, ReadOnly, Any, Applied;
+        /// Whether the controller of a cluster moves leadership back to the preferred replicas automatically.
+        auto_leader_rebalance_enable: bool, "auto.leader.rebalance.enable" = true, ReadOnly, Any, Applied;
+        /// Interval between checks for leader imbalance, in seconds.
+        leader_imbalance_check_interval_seconds: i64, "leader.imbalance.check.interval.seconds" = 300, ReadOnly, AtLeast(1), Applied;
+        /// Interval between checks for partitions without a leader whose topics allow an unclean election, in ms.
+        unclean_leader_election_interval_ms: i64, "unclean.leader.election.interval.ms" = 300000, ReadOnly, AtLeast(1), Applied;
     }
     without_field {
         /// Number of threads that move replicas between data directories.
         Int "num.replica.alter.log.dirs.threads" = null, ReadOnly, Any, NoEffect;
         /// Receive buffer size of follower connections, in bytes.
         Int "replica.socket.receive.buffer.bytes" = 65536, ReadOnly, Any, NoEffect;
-        /// Whether the controller of a cluster moves leadership back to the preferred replicas automatically.
-        Boolean "auto.leader.rebalance.enable" = true, ReadOnly, Any, Applied;
-        /// Interval between checks for leader imbalance, in seconds.
-        Long "leader.imbalance.check.interval.seconds" = 300, ReadOnly, AtLeast(1), Applied;
-        /// Interval between checks for partitions without a leader whose topics allow an unclean election, in ms.
-        Long "unclean.leader.election.interval.ms" = 300000, ReadOnly, AtLeast(1), Applied;
         /// Socket timeout of requests to the controller, in ms.
         Int "controller.socket.timeout.ms" = 30000, ReadOnly, Any, NoEffect;
         /// Initial backoff before a transaction is verified again, in ms.

@@ -32,6 +32,8 @@ config_keys! {
     pub struct SaslSettings, keys KEYS {
         /// Delay before a connection is closed after failed authentication, in ms.
         connection_failed_authentication_delay_ms: i32, "connection.failed.authentication.delay.ms" = 100, ReadOnly, AtLeast(0), Applied;
+        /// SASL mechanism for connections to controllers. It cannot be GSSAPI.
+        sasl_mechanism_controller_protocol: String, "sasl.mechanism.controller.protocol" = "GSSAPI", ReadOnly, Any, Applied;
     }
     without_field {
         /// Time after which SASL clients must authenticate again, in ms. 0 means no limit. With the prefix
@@ -52,8 +54,6 @@ config_keys! {
         List "sasl.enabled.mechanisms" = "GSSAPI", PerBroker, Any, Applied;
         /// SASL mechanism between brokers. It cannot be GSSAPI.
         String "sasl.mechanism.inter.broker.protocol" = "GSSAPI", PerBroker, Any, Applied;
-        /// SASL mechanism for connections to controllers. It cannot be GSSAPI.
-        String "sasl.mechanism.controller.protocol" = "GSSAPI", ReadOnly, Any, Applied;
         /// JAAS configuration. Put PLAIN users in `listener.name.NAME.plain.sasl.jaas.config`, and OAUTHBEARER options
         /// in `listener.name.NAME.oauthbearer.sasl.jaas.config`. A key prefixed with a mechanism takes precedence over
         /// the JAAS file.

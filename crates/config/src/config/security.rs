@@ -26,12 +26,12 @@ config_keys! {
         /// Security protocol between brokers. This key applies only if inter.broker.listener.name is not set. The
         /// brokers then use the listener that has the same name as the protocol.
         security_inter_broker_protocol: String, "security.inter.broker.protocol" = "PLAINTEXT", ReadOnly, OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]), Applied;
-    }
-    without_field {
         /// How a group Deny ACL treats clients whose groups are unknown because they have no token with the
         /// `ottla.oauth.groups.claim` claim. `deny` applies the ACL to them and `allow` does not. The ACL always applies
         /// to delegation tokens.
-        String "ottla.authorizer.unknown.groups" = "deny", ReadOnly, OneOf(&["deny", "allow"]), Applied;
+        ottla_authorizer_unknown_groups: String, "ottla.authorizer.unknown.groups" = "deny", ReadOnly, OneOf(&["deny", "allow"]), Applied;
+    }
+    without_field {
         /// Java class that determines the principal of a connection.
         Class "principal.builder.class" = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", PerBroker, Any, Unsafe("principals come from the listener; custom builders other than Strimzi's for OAuth are Java classes and cannot run");
         /// Java security providers. Ottla cannot run them, so the broker refuses to start unless the value is empty.

@@ -67,6 +67,8 @@ config_keys! {
         /// Maximum memory for all share sessions, in bytes. The broker refuses new sessions when 75 % of this memory is
         /// in use. One session may use 1/16 of the limit.
         ottla_share_sessions_memory_bytes: i64, "ottla.share.sessions.memory.bytes" = 67108864, ReadOnly, AtLeast(1_048_576), Applied;
+        /// Compression of the batches in __share_group_state: 0 is none, 1 gzip, 2 snappy, 3 lz4 and 4 zstd.
+        share_coordinator_state_topic_compression_codec: i32, "share.coordinator.state.topic.compression.codec" = 0, ReadOnly, Any, Applied;
     }
     without_field {
         /// Server-side assignors for share groups.
@@ -77,8 +79,6 @@ config_keys! {
         Int "share.coordinator.cached.buffer.max.bytes" = 1048588, ClusterWide, AtLeast(524_288), NoEffect;
         /// Batch size for loading share group state, in bytes.
         Int "share.coordinator.load.buffer.size" = 5242880, ReadOnly, AtLeast(1), NoEffect;
-        /// Compression of the batches in __share_group_state: 0 is none, 1 gzip, 2 snappy, 3 lz4 and 4 zstd.
-        Int "share.coordinator.state.topic.compression.codec" = 0, ReadOnly, Any, Applied;
         /// Number of threads of the share coordinator. In Ottla, each partition of the coordinator is an asynchronous
         /// task and needs no thread of its own.
         Int "share.coordinator.threads" = 1, ReadOnly, AtLeast(1), NoEffect;

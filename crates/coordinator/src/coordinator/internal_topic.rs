@@ -21,10 +21,9 @@ pub fn config(name: &'static str, value: impl ToString) -> CreatableTopicConfig 
         .with_value(Some(StrBytes::from_string(value.to_string())))
 }
 
-/// The codec whose id is the value of `key`. Apache Kafka does not start with an unknown id; earlier releases of Ottla did.
-pub(crate) fn codec(config: &BrokerConfig, key: &str) -> Codec {
-    let id = config.get(key).unwrap_or_default();
-    let compression = id.parse().ok().and_then(Compression::from_id);
+/// The codec with this id, which is the value of `key`. Apache Kafka does not start with an unknown id; earlier releases of Ottla did.
+pub(crate) fn codec(key: &str, id: i32) -> Codec {
+    let compression = id.try_into().ok().and_then(Compression::from_id);
     if compression.is_none() {
         ottla_runtime::warn!(
             "{key}={id} names no codec, so the batches are not compressed: use 0 to 4"

@@ -9,7 +9,6 @@
 use std::sync::Mutex;
 
 use bytes::Bytes;
-use ottla_config::key_name;
 use ottla_protocol::record::{BatchRules, InvalidBatch, ValidBatch, Validation};
 
 use crate::config::{BrokerConfig, OttlaSettings};
@@ -47,7 +46,7 @@ impl DecompressedLimit {
     /// The same for the batches that producers send to this node.
     pub(super) fn of_producers(config: &BrokerConfig) -> Self {
         Self {
-            memory: config.limit(key_name!("ottla.decompression.memory.bytes")),
+            memory: config.ottla.ottla_decompression_memory_bytes.map(|bytes| bytes as usize),
             ..Self::new(&config.ottla)
         }
     }

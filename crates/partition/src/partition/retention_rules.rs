@@ -2,7 +2,7 @@
 
 use ottla_config::key_name;
 
-use crate::config::dynamic::{Layers, broker_number, effective_text};
+use crate::config::dynamic::{Layers, effective_text};
 use crate::config::{BrokerConfig, topic_key};
 
 /// The values of `ottla.retention.mode`.
@@ -47,7 +47,7 @@ impl RetentionRules {
     pub(super) fn apply(&mut self, layers: &Layers<'_>, is_tiered: bool) {
         self.mode = RetentionMode::from_configs(layers);
         if is_tiered {
-            let of_tier = broker_number(key_name!("remote.log.manager.task.interval.ms"), layers);
+            let of_tier = layers.fixed.tiering.remote_log_manager_task_interval_ms;
             self.check_interval_ms = self.check_interval_ms.max(of_tier);
         }
     }

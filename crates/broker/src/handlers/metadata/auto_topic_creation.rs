@@ -3,7 +3,6 @@
 use std::cell::LazyCell;
 use std::time::Duration;
 
-use ottla_config::key_name;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
@@ -25,10 +24,7 @@ const CREATION_LIMIT: Duration = Duration::from_secs(1);
 
 /// Whether a response leaves out the partitions of the topics that its request has created, as that of Apache Kafka does.
 pub(super) fn hides_created(metadata: &MetadataService) -> bool {
-    let at_once = metadata
-        .config
-        .get(key_name!("ottla.auto.create.topics.at.once"));
-    at_once.is_some_and(|value| value == "false")
+    !metadata.config.ottla.ottla_auto_create_topics_at_once
 }
 
 /// The response to Metadata has no field for the controller's reason.

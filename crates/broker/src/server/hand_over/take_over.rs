@@ -72,7 +72,7 @@ pub(in crate::server) fn kafka_log(
 }
 
 fn is_enabled(config: &BrokerConfig) -> bool {
-    config.get(KEY).is_some_and(|value| value == "true")
+    config.quorum.ottla_metadata_import_enable
 }
 
 /// The metadata of this node, if it is one of several voters of Kafka's.

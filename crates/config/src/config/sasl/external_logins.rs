@@ -75,8 +75,7 @@ impl BrokerConfig {
 
     /// Whether clients whose groups are unknown are exempt from the denials for groups.
     pub fn allows_unknown_groups(&self) -> bool {
-        let policy = self.get(key_name!("ottla.authorizer.unknown.groups"));
-        policy.as_deref() == Some("allow")
+        self.security.ottla_authorizer_unknown_groups == "allow"
     }
 
     fn requires_groups_claim(&self, listener: &str) -> bool {

@@ -186,14 +186,14 @@ fn kerberos(config: &BrokerConfig, listener: &Listener) -> Result<Option<Kerbero
 /// The users of SCRAM and the tokens of OAUTHBEARER are the same on all listeners, so every client could log in there.
 /// Apache Kafka does not offer such a mechanism either: it needs a JAAS configuration for each one of a listener.
 fn is_for_clients(config: &BrokerConfig, listener: &str, mechanism: SaslMechanism) -> bool {
-    let of_nodes = config.get(key_name!("sasl.mechanism.controller.protocol"));
+    let of_nodes = &config.sasl.sasl_mechanism_controller_protocol;
     let has_jaas = match config.jaas_context(listener, mechanism.name()) {
         Ok(context) => context.is_some_and(|context| context.place != "sasl.jaas.config"),
         Err(_) => true,
     };
     mechanism != SaslMechanism::Plain
         && !has_jaas
-        && !of_nodes.is_some_and(|name| name.eq_ignore_ascii_case(mechanism.name()))
+        && !of_nodes.eq_ignore_ascii_case(mechanism.name())
         && (config.setting(&prefixed(listener, key_name!("sasl.enabled.mechanisms")))).is_none()
 }
 

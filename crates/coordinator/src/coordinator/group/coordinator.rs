@@ -383,7 +383,7 @@ impl GroupCoordinator {
         };
         let (shutdown, runtime) = (self.shutdown.clone(), self.runtime.clone());
         let partitions = topic.partition_count();
-        let codec = internal_topic::codec(&self.view.config, "offsets.topic.compression.codec");
+        let codec = internal_topic::codec("offsets.topic.compression.codec", self.view.config.groups.offsets_topic_compression_codec);
         CoordinatorRuntime::new(partitions, context, new_shard, shutdown, runtime).with_codec(codec)
     }
 }
@@ -505,13 +505,6 @@ impl DynamicConfigs for ImageView {
 
     fn streams(&self, group: &str) -> StreamsSettings {
         let config = self.group(group);
-        let image = self.image.load();
-        let own = image.configs.group(group);
-        let number = |name| dynamic_group::effective_number(name, own, &self.config);
-        let defaults = StreamsSettings::default();
-        let interval_ms =
-            number(dynamic_group::TASK_OFFSET_INTERVAL).and_then(|ms| ms.try_into().ok());
-        let lag = number(dynamic_group::ACCEPTABLE_RECOVERY_LAG);
         StreamsSettings {
             session_timeout_ms: config.streams_session_timeout_ms,
             heartbeat_interval_ms: config.streams_heartbeat_interval_ms,
@@ -519,17 +512,13 @@ impl DynamicConfigs for ImageView {
             assignment_interval_ms: config.streams_assignment_interval_ms,
             num_standby_replicas: config.streams_num_standby_replicas,
             rack_aware_assignment_tags: config.streams_rack_aware_assignment_tags.clone(),
-            task_offset_interval_ms: interval_ms.unwrap_or(defaults.task_offset_interval_ms),
-            acceptable_recovery_lag: lag.unwrap_or(defaults.acceptable_recovery_lag),
+            task_offset_interval_ms: config.streams_task_offset_interval_ms,
+            acceptable_recovery_lag: config.streams_acceptable_recovery_lag,
         }
     }
 
     fn num_warmup_replicas(&self, group: &str) -> usize {
-        let image = self.image.load();
-        let own = image.configs.group(group);
-        let name = dynamic_group::NUM_WARMUP_REPLICAS;
-        let replicas = dynamic_group::effective_number(name, own, &self.config);
-        replicas.and_then(|it| it.try_into().ok()).unwrap_or(0)
+        usize::try_from(self.group(group).streams_num_warmup_replicas).unwrap_or(0)
     }
 
     fn share(&self, group: &str) -> ShareTimings {

@@ -153,7 +153,7 @@ fn batches_have_the_configured_codec_if_they_can_be_loaded_again() {
         ("4", 10, Compression::None),
     ] {
         let config = BrokerConfig::with_overrides([(KEY, id)]).unwrap();
-        let codec = internal_topic::codec(&config, KEY);
+        let codec = internal_topic::codec(KEY, config.groups.offsets_topic_compression_codec);
         let partition = partition();
         let groups = &mut Groups::load_with_codec(&partition, codec, max_content);
         assert_eq!(commit(groups, Some(guard(&partition))), 0);

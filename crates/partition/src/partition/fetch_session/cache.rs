@@ -73,7 +73,7 @@ impl FetchSessionCache {
 
     /// No sessions, and the limit on their memory that `config` has.
     pub fn of(config: &BrokerConfig) -> Self {
-        let max = (config.limit(MEMORY_KEY)).map_or(MAX_BYTES, |max| max as i64);
+        let max = config.ottla.ottla_fetch_sessions_memory_bytes;
         let share = config.budget_share(StateKind::FetchSessions);
         Self {
             memory: MemoryLimit::new(share, "fetch sessions", MEMORY_KEY, max),

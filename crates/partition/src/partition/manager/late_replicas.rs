@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla_config::key_name;
 use ottla_protocol::ids::TopicPartition;
 
 use super::PartitionManager;
@@ -57,8 +56,7 @@ impl PartitionManager {
     /// Apply `ottla.commit.disks`. Other controllers would elect a replica although it may lack records.
     pub(super) fn allow_majority_commits(&self, image: &MetadataImage) {
         let are_allowed = controllers_have_majority_commits(&image.cluster)
-            && (self.config.get(key_name!("ottla.commit.disks")))
-                .is_some_and(|it| it == "majority");
+            && self.config.ottla.ottla_commit_disks == "majority";
         if self.replicas.set_majority_commits(are_allowed) {
             self.late.request_update();
         }

@@ -48,20 +48,18 @@ pub(super) fn open(
 ) -> Option<Arc<Tier>> {
     let remote = config.remote_storage()?;
     let layers = image.configs.layers(config, &());
-    let number = |name| broker_number(name, &layers).unsigned_abs();
-    let cache_dir = (config.get(key_name!("ottla.remote.cache.dir"))).filter(|dir| !dir.is_empty());
+    let tiering = &config.tiering;
+    let cache_dir = tiering.ottla_remote_cache_dir.as_ref().filter(|dir| !dir.is_empty());
     let settings = Settings {
         broker: config.node_id(),
         storage: remote.storage.clone(),
         cache_dir: cache_dir.map_or_else(|| config.log_dirs().swap_remove(0), PathBuf::from),
-        cache_bytes: number(key_name!("ottla.remote.cache.bytes")),
+        cache_bytes: tiering.ottla_remote_cache_bytes.unsigned_abs(),
         cache_files: (descriptor_limit() / 8).clamp(32, CACHE_FILES),
-        reader_threads: number(key_name!("remote.log.reader.threads")) as usize,
-        max_pending_searches: number(key_name!("remote.log.reader.max.pending.tasks")) as usize,
-        task_interval: Duration::from_millis(number(key_name!(
-            "remote.log.manager.task.interval.ms"
-        ))),
-        delete_delay_ms: broker_number(key_name!("ottla.remote.delete.delay.ms"), &layers),
+        reader_threads: broker_number(key_name!("remote.log.reader.threads"), &layers) as usize,
+        max_pending_searches: tiering.remote_log_reader_max_pending_tasks as usize,
+        task_interval: Duration::from_millis(tiering.remote_log_manager_task_interval_ms.unsigned_abs()),
+        delete_delay_ms: tiering.ottla_remote_delete_delay_ms,
         unknown_topic_grace: match config.is_single_node() {
             true => Duration::ZERO,
             false => UNKNOWN_TOPIC_GRACE,
