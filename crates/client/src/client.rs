@@ -63,7 +63,7 @@ pub use config::{ClientConfig, ConfigFileError};
 #[doc(hidden)]
 pub use connection::SOFTWARE_NAME;
 pub use connection::{Connection, Reply};
-pub use error::{ClientError, check};
+pub use error::{ClientError, ConnectionFault, check};
 pub use groups::{GroupMember, group_id};
 #[doc(hidden)]
 pub use offsets::OffsetQuery;

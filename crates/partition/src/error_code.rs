@@ -25,7 +25,7 @@ pub fn of_append(error: &AppendError) -> ResponseError {
 pub fn of_read(error: &ReadError) -> ResponseError {
     match error {
         ReadError::OffsetOutOfRange { .. } => ResponseError::OffsetOutOfRange,
-        ReadError::Corrupt { .. } => ResponseError::CorruptMessage,
+        ReadError::Corrupt { .. } | ReadError::LaterFormat { .. } => ResponseError::CorruptMessage,
         ReadError::Io(_) => ResponseError::KafkaStorageError,
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicId};
 
 /// What is said of a batch that a later release has written.
-pub(crate) const LATER_FORMAT: &str = "the log is left unchanged, because this release does not know the format (magic above 2) of the batch";
+const LATER_FORMAT: &str = "the log is left unchanged, because this release does not know the format (magic above 2) of the batch";
 
 /// Why a log could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -30,6 +30,14 @@ pub enum OpenError {
         /// What is wrong.
         what: String,
     },
+    /// A segment has a batch that a later release has written.
+    #[error("{path}: {LATER_FORMAT} at byte {position}")]
+    LaterFormat {
+        /// The segment file.
+        path: PathBuf,
+        /// Position of the batch.
+        position: u64,
+    },
     /// A file could not be read or written.
     #[error("{dir}: {error}")]
     Io {
@@ -44,8 +52,7 @@ impl OpenError {
     /// Whether a segment has bytes that are no batch of any format.
     #[doc(hidden)]
     pub fn has_corrupt_batch(&self) -> bool {
-        matches!(self, Self::Corrupt { path, what }
-            if path.extension().is_some_and(|it| it == "log") && !what.starts_with(LATER_FORMAT))
+        matches!(self, Self::Corrupt { path, .. } if path.extension().is_some_and(|it| it == "log"))
     }
 
     /// Whether a later attempt may succeed, for example after a lack of file descriptors or disk space. Corrupt files
@@ -54,7 +61,7 @@ impl OpenError {
         use io::ErrorKind::{InvalidData, UnexpectedEof};
         match self {
             Self::TopicId { .. } => true,
-            Self::Corrupt { .. } => false,
+            Self::Corrupt { .. } | Self::LaterFormat { .. } => false,
             Self::Io { error, .. } => !matches!(error.kind(), InvalidData | UnexpectedEof),
         }
     }
@@ -154,6 +161,14 @@ pub enum ReadError {
         position: u64,
         /// What is wrong.
         what: &'static str,
+    },
+    /// A segment has a batch that a later release has written (`CORRUPT_MESSAGE`).
+    #[error("{path} at byte {position}: {LATER_FORMAT}")]
+    LaterFormat {
+        /// The segment file.
+        path: PathBuf,
+        /// Position of the batch.
+        position: u64,
     },
     /// A file could not be read (`KAFKA_STORAGE_ERROR`).
     #[error(transparent)]

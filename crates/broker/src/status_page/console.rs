@@ -58,6 +58,7 @@ mod lists;
 mod placement;
 mod previewed;
 mod routes;
+mod refusal;
 mod search;
 mod session;
 mod stored_record;

@@ -119,6 +119,9 @@ pub enum CommandError {
     /// Anything else; the text says what to do.
     #[error("{0}")]
     Failed(String),
+    /// The change could delete records, as the text says, and the user has not confirmed it.
+    #[error("{0} Add --yes to apply it anyway")]
+    Unconfirmed(String),
     /// A signal has ended the work before it was complete.
     #[error("{0}")]
     Interrupted(String),
@@ -128,7 +131,7 @@ impl CommandError {
     fn exit(&self) -> Exit {
         match self {
             Self::Config(_) => Exit::Config,
-            Self::Client(_) | Self::Io(_) | Self::Failed(_) => Exit::Failure,
+            Self::Client(_) | Self::Io(_) | Self::Failed(_) | Self::Unconfirmed(_) => Exit::Failure,
             Self::Interrupted(_) => Exit::Signal(INTERRUPTED),
         }
     }
@@ -189,7 +192,12 @@ pub fn conclude(outcome: Result<Exit, CommandError>) -> Exit {
     match outcome {
         Ok(exit) => exit,
         Err(CommandError::Io(error)) if error.kind() == ErrorKind::BrokenPipe => Exit::Success,
-        Err(error) => fail(error.exit(), &printable(&error.to_string())),
+        Err(error) => {
+            if let CommandError::Unconfirmed(losses) = &error {
+                surroundings::note_cause(surroundings::Cause::Unconfirmed(printable(losses).to_string()));
+            }
+            fail(error.exit(), &printable(&error.to_string()))
+        }
     }
 }
 

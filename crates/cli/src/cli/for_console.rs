@@ -4,8 +4,7 @@ use clap::{CommandFactory, Parser};
 
 use super::client_command::ClientCommand;
 use super::exit::Exit;
-pub use super::retention_change::CONFIRMATION_ADVICE;
-use super::surroundings::{self, Invocation, Printed, RefusedRecord};
+use super::surroundings::{self, Cause, Invocation, Printed};
 
 /// For the fuzz target of the forms: the parser that [`run`] uses.
 #[doc(hidden)]
@@ -19,8 +18,8 @@ pub fn parser() -> clap::Command {
 pub struct Failure {
     /// What the command would have printed.
     pub reason: String,
-    /// The record of its input that is the cause, if it is one.
-    pub record: Option<RefusedRecord>,
+    /// The cause, if the console treats it specially.
+    pub cause: Option<Cause>,
 }
 
 /// Blocks. The error is the reason that the command would have printed.
@@ -36,18 +35,18 @@ pub fn try_run(words: &[String], invocation: Invocation) -> Result<Printed, Fail
         let first = text.split("\n\n").next().unwrap_or_default();
         Failure {
             reason: first.trim_start_matches("error: ").to_owned(),
-            record: None,
+            cause: None,
         }
     })?;
     let mut exit = Exit::Failure;
-    let (mut printed, record) = surroundings::in_console(invocation, || {
+    let (mut printed, cause) = surroundings::in_console(invocation, || {
         exit = command.run();
     });
     match exit {
         Exit::Success => Ok(printed),
         _ => Err(Failure {
             reason: printed.notices.pop().unwrap_or_default(),
-            record,
+            cause,
         }),
     }
 }

@@ -15,7 +15,7 @@ use super::exit::Exit;
 use super::json::Documents;
 use super::progress::Progress;
 use super::signals::{self, SHORT_GRACE};
-use super::surroundings::{self, RefusedRecord, is_terminal, note_refused};
+use super::surroundings::{self, Cause, RefusedRecord, is_terminal, note_cause};
 use crate::client::Client;
 use crate::client::producer::{Producer, ProducerError};
 use crate::clock::{Clock, SystemClock};
@@ -197,7 +197,7 @@ async fn produce(client: &Client, args: &ProduceArgs) -> Result<Exit, CommandErr
         Err(Stop::Cluster(ProducerError { record, error })) => match record {
             Some(number) => {
                 let reason = format!("{error} {count}");
-                note_refused(RefusedRecord { number, reason });
+                note_cause(Cause::Record(RefusedRecord { number, reason }));
                 format!("record {number}: {error}")
             }
             None if error.is_retriable() => format!("{error}; {UNCONFIRMED}"),

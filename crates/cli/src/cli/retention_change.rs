@@ -22,8 +22,6 @@ use limits::{COARSE_KEYS, KEYS, Limits};
 
 mod limits;
 
-/// The end of each refusal that the user can override. The console shows a button in its place.
-pub const CONFIRMATION_ADVICE: &str = " Add --yes to apply it anyway";
 const TIERED: &str = key_name!("remote.storage.enable");
 /// Number of topics that a refusal names.
 const NAMED: usize = 5;
@@ -47,8 +45,8 @@ pub(super) async fn check_harmless(
         Ok(losses) => format!("this would delete {}", first_of(&losses, NAMED)),
         Err(error) => format!("cannot tell whether this would delete records: {error}"),
     };
-    Err(CommandError::Failed(format!(
-        "{reason}. Nothing is changed.{CONFIRMATION_ADVICE}"
+    Err(CommandError::Unconfirmed(format!(
+        "{reason}. Nothing is changed."
     )))
 }
 

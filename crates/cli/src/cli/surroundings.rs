@@ -39,10 +39,19 @@ pub struct RefusedRecord {
 }
 
 /// A command that runs for the console.
+/// A cause of failure that the console treats specially.
+#[derive(Debug)]
+pub enum Cause {
+    /// The cluster has refused a record of the input.
+    Record(RefusedRecord),
+    /// The change could delete records, as the text says, and needs a confirmation.
+    Unconfirmed(String),
+}
+
 struct InConsole {
     invocation: Invocation,
     printed: Printed,
-    refused: Option<RefusedRecord>,
+    cause: Option<Cause>,
 }
 
 thread_local! {
@@ -50,11 +59,11 @@ thread_local! {
     static CONSOLE: RefCell<Option<InConsole>> = const { RefCell::new(None) };
 }
 
-/// Run `command` for the console, and return what it has printed for people, and the record at which it has failed.
+/// Run `command` for the console, and return what it has printed for people, and the cause of its failure.
 pub(super) fn in_console(
     invocation: Invocation,
     command: impl FnOnce(),
-) -> (Printed, Option<RefusedRecord>) {
+) -> (Printed, Option<Cause>) {
     /// The thread outlives a panic, and must not keep a download open then.
     struct Leave;
     impl Drop for Leave {
@@ -66,12 +75,12 @@ pub(super) fn in_console(
     CONSOLE.set(Some(InConsole {
         invocation,
         printed: Printed::default(),
-        refused: None,
+        cause: None,
     }));
     command();
     CONSOLE
         .take()
-        .map(|it| (it.printed, it.refused))
+        .map(|it| (it.printed, it.cause))
         .unwrap_or_default()
 }
 
@@ -83,11 +92,11 @@ pub(super) fn console<T>(visit: impl FnOnce(&mut Invocation, &mut Printed) -> T)
     })
 }
 
-/// Tell the console at which record of its input the command fails.
-pub(super) fn note_refused(record: RefusedRecord) {
+/// Tell the console why the command fails.
+pub(super) fn note_cause(cause: Cause) {
     CONSOLE.with_borrow_mut(|console| {
         if let Some(console) = console {
-            console.refused = Some(record);
+            console.cause = Some(cause);
         }
     });
 }

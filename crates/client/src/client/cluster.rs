@@ -19,7 +19,7 @@ use super::connection::{Connection, REQUEST_LIMIT, Reply};
 use super::error::{ClientError, check};
 use super::first_answer::first_answer;
 use super::identity;
-use super::notices::{Notices, SILENT_BOOTSTRAP};
+use super::notices::Notices;
 use super::retry::Retry;
 use crate::config::{Endpoint, SecurityProtocol};
 use crate::lock::lock;
@@ -162,7 +162,7 @@ impl Client {
         for endpoint in &endpoints {
             let advice = "Check the addresses of --bootstrap-server";
             let opened = Box::pin(self.open_checked(endpoint, advice));
-            attempts.push(self.notices.connecting(endpoint, SILENT_BOOTSTRAP, opened));
+            attempts.push(self.notices.connecting(endpoint, None, opened));
         }
         let any = first_answer(attempts).await.map_err(|mut errors| {
             // A server that is down may come back, whatever is wrong with the others.
@@ -272,13 +272,13 @@ impl Client {
                 }
                 // A proxy for a port of a container accepts connections, and closes them if nothing is behind it.
                 ClientError::Closed { endpoint, reason } => {
-                    let reason = format!("{reason}. {cause}");
+                    let reason = reason.with_hint(&cause);
                     ClientError::Closed { endpoint, reason }
                 }
                 error => error,
             })
         });
-        self.notices.connecting(&address, &cause, opened).await
+        self.notices.connecting(&address, Some(&cause), opened).await
     }
 
     /// The topics with these names, or all. A topic that does not exist has an error code, and may be created if `create` is
@@ -478,7 +478,7 @@ async fn bootstrap(
             let cluster_id = connection.cluster_id().await?;
             Ok((connection, cluster_id))
         };
-        attempts.push(notices.connecting(endpoint, SILENT_BOOTSTRAP, Box::pin(identified)));
+        attempts.push(notices.connecting(endpoint, None, Box::pin(identified)));
     }
     let found = first_answer(attempts).await;
     found.map_err(|mut errors| errors.pop().unwrap_or_else(no_bootstrap_server))

@@ -29,8 +29,8 @@ use uuid::Uuid;
 
 use super::config::oauthbearer::Tokens;
 use super::config::{CLIENT_ID, ClientConfig};
-use super::error::ClientError;
-use super::node_links::{ITS_CERTIFICATE, own_certificate_refused};
+use super::error::{ClientError, ConnectionFault};
+use super::node_links::own_certificate_refused;
 use super::still_trying;
 use crate::computation::spawn;
 use crate::config::{Endpoint, SaslMechanism};
@@ -67,7 +67,7 @@ pub struct Connection {
     outdated: Option<Instant>,
     requests: mpsc::UnboundedSender<Outgoing>,
     /// Why the connection has ended.
-    fault: Arc<OnceLock<String>>,
+    fault: Arc<OnceLock<ConnectionFault>>,
 }
 
 /// A request in flight.
@@ -289,7 +289,7 @@ impl Connection {
                 Ok(Ok(frame)) => Ok(frame),
                 Ok(Err(_)) => Err(ClientError::Closed {
                     endpoint,
-                    reason: fault.get().cloned().unwrap_or_default(),
+                    reason: fault.get().cloned().unwrap_or_else(|| "".into()),
                 }),
                 Err(_) => Err(ClientError::Timeout {
                     endpoint,
@@ -476,16 +476,16 @@ async fn dial(
         let (reader, writer) = socket.into_split();
         return Ok((Box::new(reader), Box::new(writer)));
     };
-    let tls_error = |reason: String| ClientError::Tls {
+    let tls_error = |reason: ConnectionFault| ClientError::Tls {
         endpoint: endpoint.clone(),
         reason,
     };
     let name = ServerName::try_from(endpoint.host.clone())
-        .map_err(|_| tls_error("the host is not a valid name".to_owned()))?;
+        .map_err(|_| tls_error("the host is not a valid name".into()))?;
     let tls = Arc::clone(tls);
     let handshake = async {
         let tls = spawn::blocking(move || tls.config()).await;
-        let mut tls = tls.map_err(|error| tls_error(error.to_string()))?;
+        let mut tls = tls.map_err(|error| tls_error(ConnectionFault::Other(error.to_string())))?;
         if let Some(node) = &config.node {
             Arc::make_mut(&mut tls).alpn_protocols = vec![node.claim.name().into_bytes()];
         }
@@ -503,10 +503,10 @@ async fn dial(
 }
 
 /// Why a handshake has failed, with the remedy.
-fn tls_reason(error: &io::Error) -> String {
+fn tls_reason(error: &io::Error) -> ConnectionFault {
     use rustls::Error;
     if let Some(refusal) = Refusal::of(error) {
-        return format!("{ITS_CERTIFICATE}{refusal}");
+        return ConnectionFault::PeerCertificate(refusal.to_string());
     }
     if let Some(reason) = own_certificate_refused(error) {
         return reason;
@@ -517,12 +517,12 @@ fn tls_reason(error: &io::Error) -> String {
     match tls {
         Some(Error::InvalidMessage(_)) => {
             "the listener does not use TLS: set security.protocol to PLAINTEXT or SASL_PLAINTEXT"
-                .to_owned()
+                .into()
         }
         _ if error.kind() == io::ErrorKind::UnexpectedEof => {
-            "the broker has ended the handshake; it may not use TLS on this port".to_owned()
+            "the broker has ended the handshake; it may not use TLS on this port".into()
         }
-        _ => error.to_string(),
+        _ => ConnectionFault::Other(error.to_string()),
     }
 }
 
@@ -554,7 +554,7 @@ async fn write(
 async fn read(
     mut socket: ReadHalf,
     mut due: mpsc::UnboundedReceiver<Expected>,
-    fault: Arc<OnceLock<String>>,
+    fault: Arc<OnceLock<ConnectionFault>>,
     written: oneshot::Receiver<Written>,
 ) {
     let mut abandoned = pin!(async {
@@ -575,7 +575,7 @@ async fn read(
                     drop(socket);
                     return drop(timeout(CLOSE_LIMIT, writer.shutdown()).await);
                 }
-                None => Err("it does not answer".to_owned()),
+                None => Err("it does not answer".into()),
             },
         };
         let frame = match frame {
@@ -587,7 +587,7 @@ async fn read(
         };
         let id = frame.first_chunk().map(|id| i32::from_be_bytes(*id));
         if id != Some(expected.correlation_id) {
-            break "its answer is not one of the Kafka protocol".to_owned();
+            break "its answer is not one of the Kafka protocol".into();
         }
         // The caller may have given up.
         let _ = expected.reply.send(frame);
@@ -595,14 +595,14 @@ async fn read(
     let _ = fault.set(reason);
 }
 
-async fn read_frame(socket: &mut ReadHalf) -> Result<Bytes, String> {
+async fn read_frame(socket: &mut ReadHalf) -> Result<Bytes, ConnectionFault> {
     let failed = |error: io::Error| {
         match error.kind() {
         io::ErrorKind::UnexpectedEof => {
             "it may have stopped, or its listener needs another security.protocol (--command-config)"
-                .to_owned()
+                .into()
         }
-        _ => own_certificate_refused(&error).unwrap_or_else(|| error.to_string()),
+        _ => own_certificate_refused(&error).unwrap_or_else(|| ConnectionFault::Other(error.to_string())),
     }
     };
     let mut prefix = [0; 4];
@@ -611,11 +611,11 @@ async fn read_frame(socket: &mut ReadHalf) -> Result<Bytes, String> {
     if prefix[0] == 0x15 && prefix[1] == 3 {
         return Err(
             "its listener uses TLS: set security.protocol to SSL or SASL_SSL (--command-config)"
-                .to_owned(),
+                .into(),
         );
     }
     if len > MAX_RESPONSE {
-        return Err("its answer is not one of the Kafka protocol".to_owned());
+        return Err("its answer is not one of the Kafka protocol".into());
     }
     let mut frame = BytesMut::with_capacity(len.min(FIRST_BUFFER));
     let mut rest = socket.take(len as u64);

@@ -28,7 +28,7 @@ pub enum ClientError {
         /// The broker.
         endpoint: Endpoint,
         /// The reason.
-        reason: String,
+        reason: ConnectionFault,
     },
     /// The broker does not accept the user.
     #[error("{endpoint} does not accept the login: {reason}")]
@@ -52,7 +52,7 @@ pub enum ClientError {
         /// The broker.
         endpoint: Endpoint,
         /// The reason.
-        reason: String,
+        reason: ConnectionFault,
     },
     /// No response in time.
     #[error("{endpoint} has not answered for {seconds} s")]
@@ -105,6 +105,35 @@ pub enum ClientError {
     /// A partition without a leader, or a broker that has gone.
     #[error("{0}")]
     NotAvailable(String),
+}
+
+/// Why a TLS handshake has failed, or a connection has ended.
+#[derive(Clone, Debug, Error)]
+pub enum ConnectionFault {
+    /// This side refuses the certificate of the broker. The text says what is wrong with it.
+    #[error("its certificate {0}")]
+    PeerCertificate(String),
+    /// The broker refuses the certificate of this side. The text says what is wrong with it.
+    #[error("it refuses the certificate of this side, which {0}")]
+    OwnCertificate(String),
+    /// Any other reason.
+    #[error("{0}")]
+    Other(String),
+}
+
+impl ConnectionFault {
+    /// Appends a sentence to the message.
+    pub(super) fn with_hint(mut self, hint: &str) -> Self {
+        let (Self::PeerCertificate(text) | Self::OwnCertificate(text) | Self::Other(text)) = &mut self;
+        *text = format!("{text}. {hint}");
+        self
+    }
+}
+
+impl From<&str> for ConnectionFault {
+    fn from(reason: &str) -> Self {
+        Self::Other(reason.to_owned())
+    }
 }
 
 impl ClientError {

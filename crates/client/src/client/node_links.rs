@@ -11,6 +11,7 @@ use ottla_protocol::messages::FetchRequest;
 use rustls::AlertDescription;
 use tokio::time::timeout;
 
+use super::error::ConnectionFault;
 use super::own_failures::FailureLog;
 use super::{ClientConfig, ClientError, Connection};
 use crate::config::Endpoint;
@@ -19,10 +20,6 @@ use crate::telemetry::problem::node_refusals::Obstacle;
 
 /// How long one connection of a trial may take.
 const TRIAL_LIMIT: Duration = Duration::from_secs(5);
-/// The beginning of the reason if the certificate of the other side is refused.
-pub(super) const ITS_CERTIFICATE: &str = "its certificate ";
-/// The beginning of the reason if the other side refuses the certificate of this one.
-const OWN_CERTIFICATE: &str = "it refuses the certificate of this side, which ";
 
 type Watcher = Box<dyn Fn(&Endpoint, Option<&ClientError>) + Send + Sync>;
 
@@ -56,7 +53,7 @@ impl OfNode {
 }
 
 /// The reason, if `error` is an alert about the certificate of this side. With TLS 1.3 that arrives after the handshake.
-pub(super) fn own_certificate_refused(error: &std::io::Error) -> Option<String> {
+pub(super) fn own_certificate_refused(error: &std::io::Error) -> Option<ConnectionFault> {
     let rustls::Error::AlertReceived(alert) = error.get_ref()?.downcast_ref()? else {
         return None;
     };
@@ -73,7 +70,7 @@ pub(super) fn own_certificate_refused(error: &std::io::Error) -> Option<String> 
         }
         _ => return None,
     };
-    Some(format!("{OWN_CERTIFICATE}{meaning} ({error})"))
+    Some(ConnectionFault::OwnCertificate(format!("{meaning} ({error})")))
 }
 
 impl ClientError {
@@ -83,13 +80,11 @@ impl ClientError {
         match self {
             Self::Login { reason, .. } => Some((Obstacle::Login, reason.clone())),
             Self::Sasl { error, .. } => Some((Obstacle::Login, error.to_string())),
-            Self::Tls { reason, .. } | Self::Closed { reason, .. } => {
-                let after = |beginning, obstacle| {
-                    Some((obstacle, format!("it {}", reason.strip_prefix(beginning)?)))
-                };
-                after(ITS_CERTIFICATE, Obstacle::CertificateOfCalled)
-                    .or_else(|| after(OWN_CERTIFICATE, Obstacle::CertificateOfCaller))
-            }
+            Self::Tls { reason, .. } | Self::Closed { reason, .. } => match reason {
+                ConnectionFault::PeerCertificate(flaw) => Some((Obstacle::CertificateOfCalled, format!("it {flaw}"))),
+                ConnectionFault::OwnCertificate(flaw) => Some((Obstacle::CertificateOfCaller, format!("it {flaw}"))),
+                ConnectionFault::Other(_) => None,
+            },
             _ => None,
         }
     }

@@ -14,7 +14,7 @@ use crate::config::Endpoint;
 use crate::lock::lock;
 
 /// Why a bootstrap server may not answer.
-pub(super) const SILENT_BOOTSTRAP: &str =
+const SILENT_BOOTSTRAP: &str =
     "Check the address, and whether a firewall is between here and there";
 
 /// After this time, a connection that has neither succeeded nor failed is reported.
@@ -51,25 +51,22 @@ impl Notices {
         }
     }
 
-    /// Runs an attempt to connect, and reports it if it is slow or keeps failing. `cause` is the likely cause of silence.
+    /// Runs an attempt to connect, and reports it if it is slow or keeps failing. `cause` is the likely cause of silence;
+    /// a bootstrap server has none.
     pub(super) async fn connecting<T>(
         &self,
         endpoint: &Endpoint,
-        cause: &str,
+        cause: Option<&str>,
         attempt: impl Future<Output = Result<T, ClientError>>,
     ) -> Result<T, ClientError> {
         let (subject, start) = (endpoint.to_string(), SystemClock.monotonic());
         let explanation = Box::pin(async move {
             let accepted = "It has accepted the connection, so it may be starting or waiting for its quorum: see its log";
-            Some(match silence_of(endpoint, self.is_plaintext).await {
-                Silence::Waiting(reason) => format!("{endpoint} is still starting: {reason}"),
-                Silence::Unreached => format!("no answer from {endpoint} yet. {cause}"),
-                Silence::Unexplained if cause == SILENT_BOOTSTRAP => {
-                    format!("no answer from {endpoint} yet. {accepted}")
-                }
-                Silence::Unexplained => {
-                    format!("no answer from {endpoint} yet. {accepted}. {cause}")
-                }
+            Some(match (silence_of(endpoint, self.is_plaintext).await, cause) {
+                (Silence::Waiting(reason), _) => format!("{endpoint} is still starting: {reason}"),
+                (Silence::Unreached, _) => format!("no answer from {endpoint} yet. {}", cause.unwrap_or(SILENT_BOOTSTRAP)),
+                (Silence::Unexplained, None) => format!("no answer from {endpoint} yet. {accepted}"),
+                (Silence::Unexplained, Some(cause)) => format!("no answer from {endpoint} yet. {accepted}. {cause}"),
             })
         });
         let outcome = self.explained(&subject, explanation, attempt).await;

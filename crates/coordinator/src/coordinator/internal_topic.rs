@@ -7,7 +7,6 @@ use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
-use crate::config::BrokerConfig;
 use crate::metadata::service::MetadataService;
 use crate::telemetry::log::Repeats;
 

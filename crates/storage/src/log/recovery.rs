@@ -474,6 +474,7 @@ pub(crate) fn read_error(dir: &Path, error: ReadError) -> OpenError {
             path,
             what: format!("{what} at byte {position}"),
         },
+        ReadError::LaterFormat { path, position } => OpenError::LaterFormat { path, position },
         ReadError::Io(error) => OpenError::Io {
             dir: dir.to_owned(),
             error,

@@ -53,7 +53,7 @@ pub(super) async fn start(
         let (_held_to_the_end, output) = (permit, Output(Rc::new(Cell::new(Some(sender)))));
         let outcome = session.run_into(&line, Box::new(output.clone()), &stop, Duration::MAX);
         drop(output.send(Piece::End(
-            outcome.map_or_else(Some, |printed| search.gap.or(printed.gap)),
+            outcome.map_or_else(|refusal| Some(refusal.to_string()), |printed| search.gap.or(printed.gap)),
         )));
     });
     let first = match pieces.recv().await {

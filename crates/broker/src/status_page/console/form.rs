@@ -2,13 +2,13 @@
 
 use hyper::StatusCode;
 use maud::{Html, html};
-use ottla_cli::cli::for_console::CONFIRMATION_ADVICE;
 
 use super::action::{About, Action, Guard};
 use super::command_line::CommandLine;
 use super::digest::digest;
 use super::fields::{Field, Kind, Values};
 use super::lists::alert;
+use super::refusal::Refusal;
 use super::session::{Answer, Session};
 use super::tickets::Tickets;
 use super::{config_table, search};
@@ -94,10 +94,10 @@ pub(super) fn answer(
                 Err(reason) => form.page(&State::Refused(reason)),
             }
         }
-        Some(_) => form.send().unwrap_or_else(|reason| {
-            form.page(&match reason.strip_suffix(CONFIRMATION_ADVICE) {
-                Some(losses) => State::Unconfirmed(losses.to_owned()),
-                None => State::Refused(reason),
+        Some(_) => form.send().unwrap_or_else(|refusal| {
+            form.page(&match refusal {
+                Refusal::Unconfirmed(losses) => State::Unconfirmed(losses),
+                Refusal::Other(reason) => State::Refused(reason),
             })
         }),
     }
@@ -140,7 +140,7 @@ impl Form<'_> {
             .map_or("", |it| self.values.exact(it))
     }
 
-    fn send(&mut self) -> Result<Answer, String> {
+    fn send(&mut self) -> Result<Answer, Refusal> {
         let session = self.session;
         let action = self.action;
         let ticket = self.tickets.find(self.user(), self.values.get("ticket")).ok_or(
@@ -152,7 +152,7 @@ impl Form<'_> {
         let is_warned = !values.has("warning") || values.get("warning") == values.get("warned");
         let line = match action.guard {
             Guard::TypedName if values.get("confirmation") != self.name().trim() => {
-                return Err("the name you typed does not match".to_owned());
+                return Err("the name you typed does not match".into());
             }
             Guard::None if !is_warned => return Ok(self.page(&State::New)),
             Guard::None | Guard::TypedName => typed,

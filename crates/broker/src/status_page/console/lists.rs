@@ -80,6 +80,7 @@ impl List {
     /// The table of its command. Blocks.
     pub(super) fn answer(&self, session: &Session, query: &str) -> Answer {
         let printed = session.run(&CommandLine::new(self.command));
+        let printed = printed.map_err(|refusal| refusal.to_string());
         self.page(session, query, printed, |rows| table(self.columns, rows))
     }
 

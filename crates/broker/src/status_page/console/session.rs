@@ -9,10 +9,11 @@ use std::time::Duration;
 use hyper::StatusCode;
 use maud::Html;
 use ottla_cli::cli::for_console;
-use ottla_cli::cli::surroundings::{Invocation, Printed, RefusedRecord};
+use ottla_cli::cli::surroundings::{Cause, Invocation, Printed, RefusedRecord};
 use ottla_protocol::ids::PartitionIndex;
 
 use super::command_line::{CommandLine, Input};
+use super::refusal::Refusal;
 use super::stored_record::StoredRecord;
 use crate::broker::Broker;
 use crate::client::schema_decoder::SchemaSource;
@@ -210,12 +211,12 @@ impl Session {
 
     fn piped(&self, line: &CommandLine, limit: Duration) -> Result<(Vec<u8>, Printed), String> {
         let pipe = Pipe::default();
-        let printed = self.run_into(line, Box::new(pipe.clone()), &self.shutdown, limit)?;
+        let printed = self.run_into(line, Box::new(pipe.clone()), &self.shutdown, limit).map_err(|refusal| refusal.to_string())?;
         Ok((pipe.0.take(), printed))
     }
 
     /// Run a command as the visitor. Blocks.
-    pub(super) fn run(&self, line: &CommandLine) -> Result<Printed, String> {
+    pub(super) fn run(&self, line: &CommandLine) -> Result<Printed, Refusal> {
         self.run_into(line, Box::new(io::sink()), &self.shutdown, TIME_LIMIT)
     }
 
@@ -226,7 +227,7 @@ impl Session {
         output: Box<dyn Write>,
         stop: &Shutdown,
         limit: Duration,
-    ) -> Result<Printed, String> {
+    ) -> Result<Printed, Refusal> {
         let input = match &line.input {
             Input::None => Vec::new(),
             Input::Text(text) => text.clone().into_bytes(),
@@ -252,11 +253,13 @@ impl Session {
             limit,
             stop: stop.clone(),
         };
-        for_console::try_run(&line.words(), invocation).map_err(|failure| {
-            let refused = failure.record.zip(copied);
-            refused
-                .and_then(|(record, input)| with_place(&record, &input))
-                .unwrap_or(failure.reason)
+        for_console::try_run(&line.words(), invocation).map_err(|failure| match failure.cause {
+            Some(Cause::Unconfirmed(losses)) => Refusal::Unconfirmed(losses),
+            Some(Cause::Record(record)) => {
+                let placed = copied.and_then(|input| with_place(&record, &input));
+                Refusal::Other(placed.unwrap_or(failure.reason))
+            }
+            None => Refusal::Other(failure.reason),
         })
     }
 }

@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::command_line::CommandLine;
 use super::digest::digest;
+use super::refusal::Refusal;
 use crate::lock::lock;
 use crate::telemetry::http::html::Link;
 
@@ -16,7 +17,7 @@ const MAX_TICKETS: usize = 1000;
 const MAX_REASON: usize = 2000;
 
 /// A sentence and the page with the result, or why the command has failed.
-type Outcome = Result<(&'static str, Link), String>;
+type Outcome = Result<(&'static str, Link), Refusal>;
 
 pub(super) struct Ticket {
     pub(super) id: String,
@@ -57,13 +58,13 @@ impl Ticket {
 
     /// Call `run`, unless the ticket is spent. The same form, sent again, waits for the first outcome and gets that.
     pub(super) fn spend(&self, line: &CommandLine, run: impl FnOnce() -> Outcome) -> Outcome {
-        let shortened = |it: String| it[..it.floor_char_boundary(MAX_REASON)].to_owned();
+        let shortened = |refusal: Refusal| refusal.shortened(MAX_REASON);
         let (spent_on, outcome) = self
             .spent
             .get_or_init(|| (digest(line), run().map_err(shortened)));
         match *spent_on == digest(line) {
             true => outcome.clone(),
-            false => Err("this form was already submitted with different values. To submit these too, press the button again".to_owned()),
+            false => Err("this form was already submitted with different values. To submit these too, press the button again".into()),
         }
     }
 

@@ -7,7 +7,7 @@ use ottla_protocol::ids::{LeaderEpoch, Offset};
 
 use super::removed::{Tail, set_aside};
 use super::{Loading, unless_damaged};
-use crate::error::{LATER_FORMAT, ReadError};
+use crate::error::ReadError;
 use crate::fs::{Source, remove_if_exists};
 use crate::log::leader_epoch::LeaderEpochs;
 use crate::segment::batch_scan::{BatchScan, FoundBatch, is_later_format};
@@ -381,10 +381,11 @@ pub(crate) fn replace_indexes(segment: &Segment, interval: u32) -> Result<(), Re
 /// Return an error if the valid batches, which end at `position` and offset `end`, are followed by one that a later
 /// release has written. It is not ours to change.
 fn check_format(segment: &Segment, position: u64, end: Offset) -> Result<(), ReadError> {
-    match is_later_format(&*segment.log.get()?, position, end)? {
-        true => Err(segment.corrupt(position, LATER_FORMAT)),
-        false => Ok(()),
+    if is_later_format(&*segment.log.get()?, position, end)? {
+        let path = segment.log.path();
+        return Err(ReadError::LaterFormat { path, position });
     }
+    Ok(())
 }
 
 /// Writes the index entries for a series of batches.
