@@ -57,8 +57,8 @@ fn check(bytes: &[u8]) {
     let module = jaas::parse(&format!("Module required a='b' {name}=\"{quoted}\";"));
     let module = module.expect("a login module");
     assert_eq!(module.options[name].reveal(), value);
-    // In a file the same module has the same options, unless they refer to properties.
-    if !value.contains("${") {
+    // In a file the same module has the same options, unless they refer to properties or look wrongly decoded.
+    if !value.contains("${") && !value.contains(['\0', '\u{fffd}']) {
         let file = format!("S {{\r\nModule required a='b' {name}=\"{quoted}\";\r\n}};");
         let sections = jaas_file::parse(file.as_bytes(), &property).expect("a file");
         assert_eq!(sections["S"], Ok(vec![module]));

@@ -394,7 +394,7 @@ mod tests {
         }
 
         #[test]
-        fn quoted_values_come_back(value in "[^\r\n$]{0,24}") {
+        fn quoted_values_come_back(value in "[^\r\n$\0\u{fffd}]{0,24}") {
             let text = format!("S {{ M required a={}; }};", jaas::quoted(&value));
             prop_assert_eq!(parsed(text.as_bytes()), Ok(format!("S: M a={value};")));
         }
