@@ -3,6 +3,8 @@
 //! A JSON library would not do: a value that becomes a record has to keep the order of its members and the digits of its
 //! numbers, and `kcat -J` writes bytes into strings that are not UTF-8.
 
+use crate::client::json_escapes;
+
 /// Maximum number of objects and arrays within each other.
 const MAX_DEPTH: usize = 256;
 
@@ -143,34 +145,11 @@ impl<'a> Reader<'a> {
             if !self.take(b"\\") {
                 return Err(self.expected("a closing quote, or an escape such as \\n or \\t,"));
             }
-            let character = self
-                .escape()
-                .ok_or_else(|| self.expected("a valid escape"))?;
+            let escape = json_escapes::escape(&self.text[self.at - 1..]);
+            let (len, character) = escape.ok_or_else(|| self.expected("a valid escape"))?;
+            self.at += len - 1;
             bytes.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
         }
-    }
-
-    /// The character that the text after a backslash stands for.
-    fn escape(&mut self) -> Option<char> {
-        if !self.take(b"u") {
-            let next = self.text.get(self.at)?;
-            let index = b"\"\\/bfnrt".iter().position(|byte| byte == next)?;
-            self.at += 1;
-            return Some(b"\"\\/\x08\x0c\n\r\t"[index].into());
-        }
-        let first = self.code_unit()?;
-        let is_pair = (0xd800..0xdc00).contains(&first) && self.take(b"\\") && self.take(b"u");
-        let second = if is_pair { self.code_unit()? } else { 0 };
-        char::decode_utf16([first, second]).next()?.ok()
-    }
-
-    fn code_unit(&mut self) -> Option<u16> {
-        let mut unit = 0;
-        for digit in self.text.get(self.at..self.at + 4)? {
-            unit = unit * 16 + char::from(*digit).to_digit(16)?;
-        }
-        self.at += 4;
-        u16::try_from(unit).ok()
     }
 
     /// Read any value. Returns it as it is written, without white space between its parts.

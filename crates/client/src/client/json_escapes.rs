@@ -27,7 +27,7 @@ pub fn escapes(bytes: &[u8]) -> impl Iterator<Item = (Range<usize>, char)> {
 }
 
 /// The length and meaning of the escape at the beginning of `bytes`.
-fn escape(bytes: &[u8]) -> Option<(usize, char)> {
+pub fn escape(bytes: &[u8]) -> Option<(usize, char)> {
     let character = match *bytes.get(1)? {
         byte @ (b'"' | b'\\' | b'/') => char::from(byte),
         b'b' => '\u{8}',
