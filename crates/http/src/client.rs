@@ -33,7 +33,11 @@ pub struct Client {
 impl Client {
     /// `tls` is for `https:` URLs; with `None`, no certificate is trusted.
     pub fn new(tls: Option<Arc<ClientConfig>>, proxy: Option<Proxy>) -> Self {
-        let connector = Connector { tls, proxy, has_connected: Arc::default() };
+        let connector = Connector {
+            tls,
+            proxy,
+            has_connected: Arc::default(),
+        };
         let pool = legacy::Client::builder(TokioExecutor::new()).build(connector.clone());
         Self { pool, connector }
     }
@@ -72,34 +76,52 @@ impl Connector {
     /// An HTTP proxy gets an unencrypted request itself, because many allow tunnels only to port 443.
     fn forwarding_proxy(&self, to: &Uri) -> Option<&Proxy> {
         let proxy = self.proxy.as_ref()?;
-        (proxy.protocol == ProxyProtocol::Http && to.scheme() == Some(&Scheme::HTTP)).then_some(proxy)
+        (proxy.protocol == ProxyProtocol::Http && to.scheme() == Some(&Scheme::HTTP))
+            .then_some(proxy)
     }
 
     async fn connect(self, to: Uri) -> Result<TokioIo<Stream>, Error> {
         let is_encrypted = match to.scheme_str() {
             Some("https") => true,
             Some("http") => false,
-            _ => return Err(Error::Connect("the URL must begin with http: or https:".to_owned())),
+            _ => {
+                return Err(Error::Connect(
+                    "the URL must begin with http: or https:".to_owned(),
+                ));
+            }
         };
         let forwarding = self.forwarding_proxy(&to);
         let tcp = match forwarding {
             Some(through) => proxy::connect(proxy::tcp_connector(), None, through.address.clone()),
             None => proxy::connect(proxy::tcp_connector(), self.proxy.clone(), to.clone()),
         };
-        let tcp = tcp.await.map_err(|error| Error::Connect(root_cause(&*error)))?;
+        let tcp = tcp
+            .await
+            .map_err(|error| Error::Connect(root_cause(&*error)))?;
         let mut socket: Box<dyn Socket> = Box::new(tcp.into_inner());
         if is_encrypted {
-            socket = self.encrypt(socket, &to).await.map_err(|error| Error::Tls(Arc::new(error)))?;
+            socket = self
+                .encrypt(socket, &to)
+                .await
+                .map_err(|error| Error::Tls(Arc::new(error)))?;
         }
         self.has_connected.store(true, Ordering::Relaxed);
-        Ok(TokioIo::new(Stream { socket, is_forwarded: forwarding.is_some() }))
+        Ok(TokioIo::new(Stream {
+            socket,
+            is_forwarded: forwarding.is_some(),
+        }))
     }
 
     async fn encrypt(&self, socket: Box<dyn Socket>, to: &Uri) -> io::Result<Box<dyn Socket>> {
-        let tls = self.tls.clone().ok_or_else(|| io::Error::other("no certificate is trusted"))?;
+        let tls = self
+            .tls
+            .clone()
+            .ok_or_else(|| io::Error::other("no certificate is trusted"))?;
         let host = to.host().unwrap_or_default().trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_ascii_lowercase()).map_err(io::Error::other)?;
-        Ok(Box::new(TlsConnector::from(tls).connect(name, socket).await?))
+        Ok(Box::new(
+            TlsConnector::from(tls).connect(name, socket).await?,
+        ))
     }
 }
 
@@ -139,7 +161,10 @@ mod tests {
                 while !head.ends_with(b"\r\n\r\n") {
                     head.push(stream.read_u8().await.unwrap());
                 }
-                stream.write_all(b"HTTP/1.1 200 OK\r\n\r\nhello").await.unwrap();
+                stream
+                    .write_all(b"HTTP/1.1 200 OK\r\n\r\nhello")
+                    .await
+                    .unwrap();
             });
             let client = Client::new(None, None);
             let response = client.send(get(url)).await.unwrap();
@@ -155,9 +180,13 @@ mod tests {
         closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let open = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = Client::new(None, None);
-        let refused = client.send(get(format!("http://{}/", closed.local_addr().unwrap()))).await;
+        let refused = client
+            .send(get(format!("http://{}/", closed.local_addr().unwrap())))
+            .await;
         assert!(matches!(refused, Err(Error::Connect(_))), "{refused:?}");
-        let untrusted = client.send(get(format!("https://{}/", open.local_addr().unwrap()))).await;
+        let untrusted = client
+            .send(get(format!("https://{}/", open.local_addr().unwrap())))
+            .await;
         assert!(matches!(untrusted, Err(Error::Tls(_))), "{untrusted:?}");
         assert!(!client.has_connected());
     }

@@ -26,7 +26,11 @@ impl Proxy {
         if let Some(value) = &mut authorization {
             value.set_sensitive(true);
         }
-        Self { protocol, address, authorization }
+        Self {
+            protocol,
+            address,
+            authorization,
+        }
     }
 }
 

@@ -214,7 +214,6 @@ impl std::ops::Index<&str> for Json {
     }
 }
 
-
 /// The length of the string at the start of `bytes`, with its quotes.
 pub(crate) fn quoted_len(bytes: &[u8]) -> usize {
     let mut at = 1;

@@ -76,7 +76,9 @@ pub(crate) fn segment_of_path(path: &Path) -> Option<Offset> {
 /// The base offset of the segment that `error` names, if it names one.
 pub(crate) fn segment_of_error(error: &ReadError) -> Option<Offset> {
     match error {
-        ReadError::Corrupt { path, .. } | ReadError::LaterFormat { path, .. } => segment_of_path(path),
+        ReadError::Corrupt { path, .. } | ReadError::LaterFormat { path, .. } => {
+            segment_of_path(path)
+        }
         ReadError::Io(error) => Some(error.get_ref()?.downcast_ref::<WrongTxnIndex>()?.0),
         ReadError::OffsetOutOfRange { .. } => None,
     }

@@ -21,9 +21,13 @@ impl EncodingError {
     /// The likely cause, and the remedy.
     pub fn message(&self) -> &'static str {
         match self {
-            Self::Malformed => "the text is not valid UTF-8, but perhaps Latin-1: save the file as UTF-8",
-            Self::Nul => "the text has NUL characters, so it may be UTF-32, or UTF-16 without a byte-order mark: \
-                          save the file as UTF-8",
+            Self::Malformed => {
+                "the text is not valid UTF-8, but perhaps Latin-1: save the file as UTF-8"
+            }
+            Self::Nul => {
+                "the text has NUL characters, so it may be UTF-32, or UTF-16 without a byte-order mark: \
+                          save the file as UTF-8"
+            }
         }
     }
 }
@@ -93,7 +97,11 @@ pub(crate) mod tests {
     use super::*;
 
     pub(crate) fn seeded() -> ProptestConfig {
-        ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() }
+        ProptestConfig {
+            rng_seed: RngSeed::Fixed(1),
+            failure_persistence: None,
+            ..ProptestConfig::default()
+        }
     }
 
     /// `text` in UTF-8, and with a byte-order mark in UTF-8 and both kinds of UTF-16.
@@ -129,7 +137,12 @@ pub(crate) mod tests {
 
     #[test]
     fn wide_encodings_that_cannot_be_decoded_are_named() {
-        for bytes in [&b"a\0=\0"[..], b"\0a\0=", b"\xff\xfe\0\0a\0\0\0", b"\0\0\xfe\xff\0\0\0a"] {
+        for bytes in [
+            &b"a\0=\0"[..],
+            b"\0a\0=",
+            b"\xff\xfe\0\0a\0\0\0",
+            b"\0\0\xfe\xff\0\0\0a",
+        ] {
             assert_eq!(decode(bytes).strict(), Err(EncodingError::Nul));
             assert_eq!(decode(bytes).lenient(), Err(EncodingError::Nul));
         }

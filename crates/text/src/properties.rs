@@ -49,7 +49,9 @@ impl PropertiesError {
 
 /// Decode and parse a file that a user has written. Its comments may be in any encoding.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, PropertiesError> {
-    let text = decode(bytes).lenient().map_err(|error| PropertiesError::Encoding { line: 1, error })?;
+    let text = decode(bytes)
+        .lenient()
+        .map_err(|error| PropertiesError::Encoding { line: 1, error })?;
     logical_lines(&text)
         .map(|(line, text)| {
             check_decoded(&text).map_err(|error| PropertiesError::Encoding { line, error })?;
@@ -60,7 +62,9 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, PropertiesError> {
 
 /// Parse text, and accept any character in it.
 pub fn parse_str(text: &str) -> Result<Vec<Property>, PropertiesError> {
-    logical_lines(text).map(|(line, text)| property(line, &text)).collect()
+    logical_lines(text)
+        .map(|(line, text)| property(line, &text))
+        .collect()
 }
 
 /// Format an entry, with the escaping of `java.util.Properties.store`.

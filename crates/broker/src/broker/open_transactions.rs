@@ -5,10 +5,10 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use ottla_text::first_of;
 use ottla_protocol::declared::ottla_problems::OpenTransaction;
 use ottla_protocol::declared::ottla_status::OffsetStatus;
 use ottla_protocol::ids::{ProducerEpoch, Timestamp};
+use ottla_text::first_of;
 use tokio::time::timeout;
 
 use super::Broker;

@@ -11,10 +11,10 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use ottla_text::first_of;
 use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_storage::fs::Source;
 use ottla_storage::{CleanError, CleanStats, CleanerLimits, LogCleaner, LogToClean, PartitionLog};
+use ottla_text::first_of;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::Instant;

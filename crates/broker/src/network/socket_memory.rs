@@ -43,7 +43,10 @@ pub(super) struct SocketMemory {
 
 impl SocketMemory {
     pub(super) fn new(config: &BrokerConfig) -> Self {
-        let limit = config.ottla.ottla_socket_memory_bytes.map(|bytes| bytes as usize);
+        let limit = config
+            .ottla
+            .ottla_socket_memory_bytes
+            .map(|bytes| bytes as usize);
         let places = |each| limit.map(|limit| Arc::new(Semaphore::new(limit / 2 / each)));
         // With -1, the operator asks for the kernel's sizes.
         let may_fix = config.network.socket_receive_buffer_bytes != -1;

@@ -2,7 +2,6 @@
 
 use ottla_text::size;
 
-
 /// No line break between a number and its unit.
 const SPACE: char = '\u{a0}';
 

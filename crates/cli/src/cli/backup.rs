@@ -6,11 +6,11 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ottla_text::size;
 use clap::{Args, Subcommand};
 use ottla_storage::backup::{Destination, DestinationError, Image, SocketPath, Stored, stopped};
 use ottla_storage::log_dir::in_use;
 use ottla_storage::{Fs, LogDir, LogDirError, OsFs};
+use ottla_text::size;
 use serde_json::{Value, json};
 
 use super::bucket::{Bucket, STAGING, check_is_mounted};

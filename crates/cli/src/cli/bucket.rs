@@ -4,11 +4,11 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_text::size;
 use ottla_config::key_name;
 use ottla_protocol::ids::TopicId;
 use ottla_storage::OsFs;
 use ottla_storage::backup::{Backup, read_only_tier};
+use ottla_text::size;
 use ottla_tiering::owner::{Node, OWN_FOLDER};
 use ottla_tiering::settings::{Location, Storage};
 use ottla_tiering::{Store, StoreError, backup, store, verify};

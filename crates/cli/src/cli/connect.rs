@@ -194,7 +194,9 @@ pub fn conclude(outcome: Result<Exit, CommandError>) -> Exit {
         Err(CommandError::Io(error)) if error.kind() == ErrorKind::BrokenPipe => Exit::Success,
         Err(error) => {
             if let CommandError::Unconfirmed(losses) = &error {
-                surroundings::note_cause(surroundings::Cause::Unconfirmed(printable(losses).to_string()));
+                surroundings::note_cause(surroundings::Cause::Unconfirmed(
+                    printable(losses).to_string(),
+                ));
             }
             fail(error.exit(), &printable(&error.to_string()))
         }

@@ -37,7 +37,7 @@ fn clean(line: &[u8]) -> Result<String, String> {
         return Err(format!("a password can have {MAX} bytes"));
     }
     let text = std::str::from_utf8(line).map_err(|_| "the password is not UTF-8")?;
-    let text = ottla_text::trim_bom(text)        .trim_end_matches(['\r', '\n']);
+    let text = ottla_text::trim_bom(text).trim_end_matches(['\r', '\n']);
     match text {
         "" => Err("the password is empty; give it on standard input".to_owned()),
         text => Ok(text.to_owned()),

@@ -4,10 +4,10 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use ottla_text::size;
 use clap::Subcommand;
 use ottla_storage::backup::restored;
 use ottla_storage::{MetaProperties, meta_properties};
+use ottla_text::size;
 use ottla_tiering::owner::Node;
 use ottla_tiering::record::SegmentState;
 use ottla_tiering::settings::Location;

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_text::first_of;
 use ottla_config::key_name;
 use ottla_protocol::ids::TopicPartition;
 use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use ottla_text::first_of;
 
 use super::configs::{self, BROKER, OF_TOPIC, PER_REQUEST, TOPIC, text};
 use super::connect::CommandError;

@@ -278,7 +278,9 @@ impl Client {
                 error => error,
             })
         });
-        self.notices.connecting(&address, Some(&cause), opened).await
+        self.notices
+            .connecting(&address, Some(&cause), opened)
+            .await
     }
 
     /// The topics with these names, or all. A topic that does not exist has an error code, and may be created if `create` is

@@ -124,7 +124,8 @@ pub enum ConnectionFault {
 impl ConnectionFault {
     /// Appends a sentence to the message.
     pub(super) fn with_hint(mut self, hint: &str) -> Self {
-        let (Self::PeerCertificate(text) | Self::OwnCertificate(text) | Self::Other(text)) = &mut self;
+        let (Self::PeerCertificate(text) | Self::OwnCertificate(text) | Self::Other(text)) =
+            &mut self;
         *text = format!("{text}. {hint}");
         self
     }

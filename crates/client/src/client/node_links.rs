@@ -70,7 +70,9 @@ pub(super) fn own_certificate_refused(error: &std::io::Error) -> Option<Connecti
         }
         _ => return None,
     };
-    Some(ConnectionFault::OwnCertificate(format!("{meaning} ({error})")))
+    Some(ConnectionFault::OwnCertificate(format!(
+        "{meaning} ({error})"
+    )))
 }
 
 impl ClientError {
@@ -81,8 +83,12 @@ impl ClientError {
             Self::Login { reason, .. } => Some((Obstacle::Login, reason.clone())),
             Self::Sasl { error, .. } => Some((Obstacle::Login, error.to_string())),
             Self::Tls { reason, .. } | Self::Closed { reason, .. } => match reason {
-                ConnectionFault::PeerCertificate(flaw) => Some((Obstacle::CertificateOfCalled, format!("it {flaw}"))),
-                ConnectionFault::OwnCertificate(flaw) => Some((Obstacle::CertificateOfCaller, format!("it {flaw}"))),
+                ConnectionFault::PeerCertificate(flaw) => {
+                    Some((Obstacle::CertificateOfCalled, format!("it {flaw}")))
+                }
+                ConnectionFault::OwnCertificate(flaw) => {
+                    Some((Obstacle::CertificateOfCaller, format!("it {flaw}")))
+                }
                 ConnectionFault::Other(_) => None,
             },
             _ => None,

@@ -62,12 +62,23 @@ impl Notices {
         let (subject, start) = (endpoint.to_string(), SystemClock.monotonic());
         let explanation = Box::pin(async move {
             let accepted = "It has accepted the connection, so it may be starting or waiting for its quorum: see its log";
-            Some(match (silence_of(endpoint, self.is_plaintext).await, cause) {
-                (Silence::Waiting(reason), _) => format!("{endpoint} is still starting: {reason}"),
-                (Silence::Unreached, _) => format!("no answer from {endpoint} yet. {}", cause.unwrap_or(SILENT_BOOTSTRAP)),
-                (Silence::Unexplained, None) => format!("no answer from {endpoint} yet. {accepted}"),
-                (Silence::Unexplained, Some(cause)) => format!("no answer from {endpoint} yet. {accepted}. {cause}"),
-            })
+            Some(
+                match (silence_of(endpoint, self.is_plaintext).await, cause) {
+                    (Silence::Waiting(reason), _) => {
+                        format!("{endpoint} is still starting: {reason}")
+                    }
+                    (Silence::Unreached, _) => format!(
+                        "no answer from {endpoint} yet. {}",
+                        cause.unwrap_or(SILENT_BOOTSTRAP)
+                    ),
+                    (Silence::Unexplained, None) => {
+                        format!("no answer from {endpoint} yet. {accepted}")
+                    }
+                    (Silence::Unexplained, Some(cause)) => {
+                        format!("no answer from {endpoint} yet. {accepted}. {cause}")
+                    }
+                },
+            )
         });
         let outcome = self.explained(&subject, explanation, attempt).await;
         self.note(&subject, start, FAILING, outcome.as_ref().err());

@@ -87,7 +87,8 @@ fn read_text(path: &str, input: &Input<'_>) -> Result<String, String> {
     let bytes = (input.read)(Path::new(path));
     let bytes = bytes.map_err(|error| format!("cannot read {path}: {error}"))?;
     let text = ottla_text::decode(&bytes).strict();
-    text.map(String::from).map_err(|error| format!("{path}: {error}"))
+    text.map(String::from)
+        .map_err(|error| format!("{path}: {error}"))
 }
 
 fn finding(variable: &str, verdict: Verdict, message: String) -> Finding {

@@ -65,7 +65,12 @@ impl BrokerConfig {
 
     /// `controller.quorum.fetch.timeout.ms`.
     pub fn quorum_fetch_timeout(&self) -> Duration {
-        Duration::from_millis(self.quorum.controller_quorum_fetch_timeout_ms.unsigned_abs().into())
+        Duration::from_millis(
+            self.quorum
+                .controller_quorum_fetch_timeout_ms
+                .unsigned_abs()
+                .into(),
+        )
     }
 
     /// `metadata.max.idle.interval.ms`; `None` if no no-op records are written.
@@ -76,15 +81,23 @@ impl BrokerConfig {
 
     /// `leader.imbalance.check.interval.seconds`; `None` without `auto.leader.rebalance.enable`.
     pub fn leader_imbalance_check_interval(&self) -> Option<Duration> {
-        let seconds = self.replication.leader_imbalance_check_interval_seconds.unsigned_abs();
-        self.replication.auto_leader_rebalance_enable
+        let seconds = self
+            .replication
+            .leader_imbalance_check_interval_seconds
+            .unsigned_abs();
+        self.replication
+            .auto_leader_rebalance_enable
             .then(|| Duration::from_secs(seconds))
     }
 
     /// `unclean.leader.election.interval.ms`.
     #[doc(hidden)]
     pub fn unclean_election_interval(&self) -> Duration {
-        Duration::from_millis(self.replication.unclean_leader_election_interval_ms.unsigned_abs())
+        Duration::from_millis(
+            self.replication
+                .unclean_leader_election_interval_ms
+                .unsigned_abs(),
+        )
     }
 
     /// `controlled.shutdown.enable`.

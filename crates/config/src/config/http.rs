@@ -82,7 +82,8 @@ impl BrokerConfig {
     /// What all links of the status page begin with: nothing, or a path without a final slash.
     #[doc(hidden)]
     pub fn http_path_prefix(&self) -> String {
-        self.ottla.ottla_http_path_prefix
+        self.ottla
+            .ottla_http_path_prefix
             .split('/')
             .filter(|it| !it.is_empty())
             .flat_map(|it| ["/", it])

@@ -218,7 +218,8 @@ impl Provider {
                 }
                 let bytes = read(&Path::new(path).join(key), lookup)?;
                 let text = ottla_text::decode(&bytes).strict();
-                text.map(String::from).map_err(|error| format!("{path}/{key}: {error}"))
+                text.map(String::from)
+                    .map_err(|error| format!("{path}/{key}: {error}"))
             }
             class => Err(format!(
                 "the config provider {class} is a Java class, which cannot run here: mount the secret, and use file, env or dir"

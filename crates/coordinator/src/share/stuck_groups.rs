@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_text::first_of;
 use ottla_protocol::ids::PartitionIndex;
+use ottla_text::first_of;
 
 use super::share_partition_handle::SharePartitionHandle;
 use super::share_partition_manager::SharePartitionManager;

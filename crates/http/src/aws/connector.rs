@@ -78,8 +78,8 @@ fn roots(options: &AwsOptions) -> Result<RootCertStore, String> {
             |what: &dyn std::fmt::Display| format!("AWS_CA_BUNDLE {}: {what}", path.display());
         let pem = std::fs::read(path).map_err(|error| unusable(&error))?;
         let pem = ottla_text::decode(&pem).lossy();
-        let (added, _) =
-            roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem.as_bytes()).flatten());
+        let (added, _) = roots
+            .add_parsable_certificates(CertificateDer::pem_slice_iter(pem.as_bytes()).flatten());
         if added == 0 {
             return Err(unusable(&"the file has no certificate in PEM format"));
         }

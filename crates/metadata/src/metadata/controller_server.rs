@@ -7,7 +7,6 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use ottla_text::first_of;
 use ottla_config::key_name;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
@@ -15,6 +14,7 @@ use ottla_protocol::declared::ottla_presence::{OttlaPresenceRequest, OttlaPresen
 use ottla_protocol::ids::{BrokerId, Offset, Timestamp};
 use ottla_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 use ottla_quorum::Quorum;
+use ottla_text::first_of;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use uuid::Uuid;
 

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_text::size;
 use ottla_protocol::declared::ottla_disks::OttlaDisksRequest;
 use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
+use ottla_text::size;
 use uuid::Uuid;
 
 use self::dead_broker::DeadBroker;

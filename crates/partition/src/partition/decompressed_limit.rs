@@ -46,7 +46,10 @@ impl DecompressedLimit {
     /// The same for the batches that producers send to this node.
     pub(super) fn of_producers(config: &BrokerConfig) -> Self {
         Self {
-            memory: config.ottla.ottla_decompression_memory_bytes.map(|bytes| bytes as usize),
+            memory: config
+                .ottla
+                .ottla_decompression_memory_bytes
+                .map(|bytes| bytes as usize),
             ..Self::new(&config.ottla)
         }
     }

@@ -201,7 +201,9 @@ fn request(target: &Target, secret: Option<&Confidential>) -> Result<Request<Byt
     }
     let body = secret.and_then(|it| it.form.clone());
     if body.is_some() {
-        request = request.method(Method::POST).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        request = request
+            .method(Method::POST)
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
     }
     let request = request.body(body.map_or_else(Bytes::new, Bytes::from));
     request.map_err(|error| HttpError::Answer(error.to_string()))

@@ -12,8 +12,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_text::properties::{self, PropertiesError, Property};
 use ottla_protocol::ids::BrokerId;
+use ottla_text::properties::{self, PropertiesError, Property};
 use uuid::Uuid;
 
 use crate::checkpoint::uuid_text;

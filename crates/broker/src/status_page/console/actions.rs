@@ -228,7 +228,10 @@ impl Action {
         if self.about == About::Search {
             return search::preview(session, form);
         }
-        let mut rows = session.run(typed).map_err(|refusal| refusal.to_string())?.rows;
+        let mut rows = session
+            .run(typed)
+            .map_err(|refusal| refusal.to_string())?
+            .rows;
         if self.about == About::Position {
             rows.iter_mut()
                 .try_for_each(|row| skip_to_next_record(session, row))?;

@@ -52,9 +52,10 @@ pub(super) async fn start(
     spawn::blocking(move || {
         let (_held_to_the_end, output) = (permit, Output(Rc::new(Cell::new(Some(sender)))));
         let outcome = session.run_into(&line, Box::new(output.clone()), &stop, Duration::MAX);
-        drop(output.send(Piece::End(
-            outcome.map_or_else(|refusal| Some(refusal.to_string()), |printed| search.gap.or(printed.gap)),
-        )));
+        drop(output.send(Piece::End(outcome.map_or_else(
+            |refusal| Some(refusal.to_string()),
+            |printed| search.gap.or(printed.gap),
+        ))));
     });
     let first = match pieces.recv().await {
         Some(Piece::End(Some(reason))) => return Err(reason),

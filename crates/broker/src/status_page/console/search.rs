@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use ottla_text::first_of;
 use maud::{Html, html};
 use ottla_config::key_name;
+use ottla_text::first_of;
 
 use super::action::{About, Action, Guard};
 use super::command_line::{CommandLine, Input};

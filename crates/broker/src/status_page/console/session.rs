@@ -211,7 +211,9 @@ impl Session {
 
     fn piped(&self, line: &CommandLine, limit: Duration) -> Result<(Vec<u8>, Printed), String> {
         let pipe = Pipe::default();
-        let printed = self.run_into(line, Box::new(pipe.clone()), &self.shutdown, limit).map_err(|refusal| refusal.to_string())?;
+        let printed = self
+            .run_into(line, Box::new(pipe.clone()), &self.shutdown, limit)
+            .map_err(|refusal| refusal.to_string())?;
         Ok((pipe.0.take(), printed))
     }
 

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_text::first_of;
 use ottla_protocol::ids::TopicPartition;
+use ottla_text::first_of;
 use serde_json::json;
 
 use super::demoted_brokers::demoted;

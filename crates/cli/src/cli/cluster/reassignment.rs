@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::pin::Pin;
 
-use ottla_text::first_of;
 use clap::Args;
 use ottla_protocol::ids::TopicPartition;
+use ottla_text::first_of;
 use serde_json::json;
 
 use self::filling::{Filling, Replica};

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_text::first_of;
 use futures_util::Stream;
 use futures_util::stream::unfold;
 use ottla_protocol::ids::{Offset, TopicPartition};
+use ottla_text::first_of;
 use tokio::time::{sleep, timeout};
 
 use crate::cli::transaction::transactions;

@@ -27,9 +27,11 @@ pub(super) struct JsonValues {
 
 /// Whether `text` begins with an object or an array.
 pub(super) fn is_nested(text: &[u8]) -> bool {
-    matches!(ottla_text::strip_bom(text).trim_ascii_start(), [b'{' | b'[', ..])
+    matches!(
+        ottla_text::strip_bom(text).trim_ascii_start(),
+        [b'{' | b'[', ..]
+    )
 }
-
 
 impl JsonValues {
     /// Size of the incomplete value, bytes.

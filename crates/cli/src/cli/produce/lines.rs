@@ -1,7 +1,5 @@
 //! Splits standard input into records. No I/O: the input comes in pieces of any size.
 
-
-
 /// Where a record ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Delimiter {

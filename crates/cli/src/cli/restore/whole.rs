@@ -2,12 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use ottla_text::size;
 use ottla_storage::backup::{Backup, DOWNLOAD, DataDirs, replace};
 use ottla_storage::inspect::verify::Severity;
 use ottla_storage::inspect::verify::dir::verify_dir;
 use ottla_storage::log_dir::in_use;
 use ottla_storage::{MetaProperties, OsFs, meta_properties};
+use ottla_text::size;
 use serde_json::json;
 
 use super::{Failure, RestoreArgs, damaged, remote_segments, unreadable};

@@ -160,7 +160,9 @@ fn pem_text(path: &Path, read: Read<'_>) -> io::Result<String> {
         return read(path).map(text);
     };
     // As for OpenSSL, it may have other things than certificates.
-    entries.map(|entry| Ok(text(read(&entry?.path()).unwrap_or_default()))).collect()
+    entries
+        .map(|entry| Ok(text(read(&entry?.path()).unwrap_or_default())))
+        .collect()
 }
 
 /// Java's names for a list of OpenSSL's. Such a list says nothing about TLS 1.3.

@@ -109,7 +109,12 @@ async fn exchange(
         match timeout_at(deadline, attempt(&client, request.clone())).await {
             Ok(Ok(response)) => return Ok((client, response)),
             Ok(Err(_)) => {}
-            Err(_) => return Err(Failure { reason: too_late(), was_sent: true }),
+            Err(_) => {
+                return Err(Failure {
+                    reason: too_late(),
+                    was_sent: true,
+                });
+            }
         }
     }
     let client = Client::new(tls, None);
@@ -121,10 +126,16 @@ async fn exchange(
         },
         Err(_) => too_late(),
     };
-    Err(Failure { reason, was_sent: had_connection || client.has_connected() })
+    Err(Failure {
+        reason,
+        was_sent: had_connection || client.has_connected(),
+    })
 }
 
-async fn attempt(client: &Client, request: Request<Bytes>) -> Result<Response<Bytes>, ottla_http::Error> {
+async fn attempt(
+    client: &Client,
+    request: Request<Bytes>,
+) -> Result<Response<Bytes>, ottla_http::Error> {
     read_body(client.send(request).await?, 2 * MAX_LIST_BYTES).await
 }
 

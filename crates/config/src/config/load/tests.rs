@@ -233,7 +233,7 @@ fn properties_file_without_listeners_gets_the_default_of_apache_kafka() {
 
 #[test]
 fn warnings_include_file_and_line() {
-    let mut input = file(
+    let input = file(
         "listeners=PLAINTEXT://:9092\ndefault.replication.factor=3\nlog.dirs=\"/data\"\nbroker.rack=Z\u{fc}rich\n",
     );
     assert_eq!(
@@ -261,11 +261,20 @@ fn a_file_in_utf_16_is_read() {
 #[test]
 fn latin_1_is_rejected_in_a_value_but_not_in_a_comment() {
     let mut input = file("");
-    input.file = Some(("latin.properties".into(), b"# Z\xfcrich\nbroker.rack=a\n".to_vec()));
+    input.file = Some((
+        "latin.properties".into(),
+        b"# Z\xfcrich\nbroker.rack=a\n".to_vec(),
+    ));
     assert_eq!(load(&input).1.unwrap().get("broker.rack").unwrap(), "a");
-    input.file = Some(("latin.properties".into(), b"# a\nbroker.rack=Z\xfcrich\n".to_vec()));
+    input.file = Some((
+        "latin.properties".into(),
+        b"# a\nbroker.rack=Z\xfcrich\n".to_vec(),
+    ));
     let error = load(&input).1.unwrap_err().to_string();
-    assert!(error.starts_with("latin.properties:2 ") && error.contains("Latin-1"), "{error}");
+    assert!(
+        error.starts_with("latin.properties:2 ") && error.contains("Latin-1"),
+        "{error}"
+    );
 }
 
 #[test]

@@ -40,7 +40,12 @@ pub fn parse(
     bytes: &[u8],
     property: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Sections, JaasFileError> {
-    let text = ottla_text::decode(bytes).lenient().map_err(|error| JaasFileError { line: 1, reason: error.message() })?;
+    let text = ottla_text::decode(bytes)
+        .lenient()
+        .map_err(|error| JaasFileError {
+            line: 1,
+            reason: error.message(),
+        })?;
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let line_ends = text.chars().enumerate().filter(|(_, next)| *next == '\n');
     let mut parser = Parser {
@@ -303,7 +308,10 @@ mod tests {
         }
         let latin1: Vec<u8> = clean.chars().map(|next| next as u8).collect();
         let error = parse(&latin1, &property).unwrap()["S"].clone().unwrap_err();
-        assert!(error.line == 3 && error.reason.contains("Latin-1"), "{error}");
+        assert!(
+            error.line == 3 && error.reason.contains("Latin-1"),
+            "{error}"
+        );
         assert!(parsed(&utf16(clean)).unwrap_err().reason.contains("UTF-16"));
         assert_eq!(parsed(b"").unwrap(), "");
     }

@@ -383,7 +383,10 @@ impl GroupCoordinator {
         };
         let (shutdown, runtime) = (self.shutdown.clone(), self.runtime.clone());
         let partitions = topic.partition_count();
-        let codec = internal_topic::codec("offsets.topic.compression.codec", self.view.config.groups.offsets_topic_compression_codec);
+        let codec = internal_topic::codec(
+            "offsets.topic.compression.codec",
+            self.view.config.groups.offsets_topic_compression_codec,
+        );
         CoordinatorRuntime::new(partitions, context, new_shard, shutdown, runtime).with_codec(codec)
     }
 }

@@ -324,7 +324,13 @@ impl ShareCoordinator {
         let new_shard = move || ShareShard::new(config, Arc::clone(&known));
         let (shutdown, runtime) = (shutdown.clone(), self.runtime.clone());
         let partitions = topic.partition_count();
-        let codec = internal_topic::codec("share.coordinator.state.topic.compression.codec", metadata.config.share.share_coordinator_state_topic_compression_codec);
+        let codec = internal_topic::codec(
+            "share.coordinator.state.topic.compression.codec",
+            metadata
+                .config
+                .share
+                .share_coordinator_state_topic_compression_codec,
+        );
         CoordinatorRuntime::new(partitions, context, new_shard, shutdown, runtime).with_codec(codec)
     }
 

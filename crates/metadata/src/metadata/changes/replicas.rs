@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_text::first_of;
 use ottla_protocol::ids::{BrokerId, PartitionIndex};
+use ottla_text::first_of;
 
 use super::Decided;
 use crate::metadata::image::{BrokerRegistration, LeaderRecoveryState, PartitionRegistration};

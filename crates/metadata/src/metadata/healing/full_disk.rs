@@ -7,10 +7,10 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::time::Duration;
 
-use ottla_text::size;
 use ottla_config::key_name;
 use ottla_protocol::declared::ottla_disks::ReportedDisk;
 use ottla_protocol::ids::BrokerId;
+use ottla_text::size;
 use uuid::Uuid;
 
 use super::dead_broker::missing_brokers;

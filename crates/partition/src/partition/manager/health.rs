@@ -5,10 +5,10 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla_text::first_of;
 use ottla_config::key_name;
 use ottla_protocol::ids::{Timestamp, TopicPartition};
 use ottla_storage::scrub::Damage;
+use ottla_text::first_of;
 
 use super::PartitionManager;
 use crate::cluster_health::KeptTails;

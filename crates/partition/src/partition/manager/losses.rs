@@ -20,11 +20,11 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 
-use ottla_text::first_of;
 use ottla_protocol::declared::ottla_presence::{
     INCOMPLETE, OttlaEpochStart, OttlaReplicaLog, RESTARTED, UNINTERRUPTED, UNREADABLE, UNSYNCED,
 };
 use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
+use ottla_text::first_of;
 
 use super::PartitionManager;
 use super::health::LISTED;

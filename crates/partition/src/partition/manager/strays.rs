@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 use std::sync::Mutex;
 
-use ottla_text::{first_of, size};
 use ottla_protocol::ids::{Timestamp, TopicId};
 use ottla_storage::LogManager;
 use ottla_storage::fs::Fs;
 use ottla_storage::log_manager::Stray;
+use ottla_text::{first_of, size};
 
 use crate::lock::lock;
 use crate::metadata::image::MetadataImage;

@@ -49,7 +49,10 @@ pub(super) fn open(
     let remote = config.remote_storage()?;
     let layers = image.configs.layers(config, &());
     let tiering = &config.tiering;
-    let cache_dir = tiering.ottla_remote_cache_dir.as_ref().filter(|dir| !dir.is_empty());
+    let cache_dir = tiering
+        .ottla_remote_cache_dir
+        .as_ref()
+        .filter(|dir| !dir.is_empty());
     let settings = Settings {
         broker: config.node_id(),
         storage: remote.storage.clone(),
@@ -58,7 +61,9 @@ pub(super) fn open(
         cache_files: (descriptor_limit() / 8).clamp(32, CACHE_FILES),
         reader_threads: broker_number(key_name!("remote.log.reader.threads"), &layers) as usize,
         max_pending_searches: tiering.remote_log_reader_max_pending_tasks as usize,
-        task_interval: Duration::from_millis(tiering.remote_log_manager_task_interval_ms.unsigned_abs()),
+        task_interval: Duration::from_millis(
+            tiering.remote_log_manager_task_interval_ms.unsigned_abs(),
+        ),
         delete_delay_ms: tiering.ottla_remote_delete_delay_ms,
         unknown_topic_grace: match config.is_single_node() {
             true => Duration::ZERO,

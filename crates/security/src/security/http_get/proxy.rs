@@ -4,10 +4,10 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use ottla_http::ProxyProtocol;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hyper::Uri;
+use ottla_http::ProxyProtocol;
 use percent_encoding::percent_decode_str;
 
 use super::url::Target;
@@ -60,8 +60,18 @@ const EXCEPTIONS: [&str; 2] = ["no_proxy", "NO_PROXY"];
 /// The properties for host and port, the default port unless it is the scheme's, and the protocol. The first two apply only
 /// to their scheme.
 const PROPERTIES: [(&str, &str, Option<u16>, ProxyProtocol); 4] = [
-    ("https.proxyHost", "https.proxyPort", None, ProxyProtocol::Http),
-    ("http.proxyHost", "http.proxyPort", None, ProxyProtocol::Http),
+    (
+        "https.proxyHost",
+        "https.proxyPort",
+        None,
+        ProxyProtocol::Http,
+    ),
+    (
+        "http.proxyHost",
+        "http.proxyPort",
+        None,
+        ProxyProtocol::Http,
+    ),
     ("proxyHost", "proxyPort", None, ProxyProtocol::Http),
     (
         "socksProxyHost",
@@ -155,7 +165,10 @@ impl Proxies {
 impl Proxy {
     /// `None` if the host is not a valid name or address.
     pub(super) fn for_client(&self) -> Option<ottla_http::Proxy> {
-        let address = Endpoint { host: self.host.clone(), port: self.port };
+        let address = Endpoint {
+            host: self.host.clone(),
+            port: self.port,
+        };
         let address = format!("http://{address}").parse().ok()?;
         let login = self.authorization.as_ref().map(Password::reveal);
         Some(ottla_http::Proxy::new(self.protocol, address, login))

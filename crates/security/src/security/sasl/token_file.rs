@@ -26,15 +26,21 @@ impl TokenFile {
     }
 
     fn message_with(&self, file: &[u8]) -> Result<Vec<u8>, String> {
-        Ok(initial_response(token_in(file)?.as_bytes(), &self.extensions))
+        Ok(initial_response(
+            token_in(file)?.as_bytes(),
+            &self.extensions,
+        ))
     }
 }
 
 /// The bearer token that a file holds. An error never contains it.
 pub(super) fn token_in(file: &[u8]) -> Result<String, String> {
-    let text = ottla_text::decode(file).strict().map_err(|error| error.to_string())?;
+    let text = ottla_text::decode(file)
+        .strict()
+        .map_err(|error| error.to_string())?;
     let token = text.trim();
-    if token.is_empty() || token.starts_with('{') || !token.chars().all(|it| it.is_ascii_graphic()) {
+    if token.is_empty() || token.starts_with('{') || !token.chars().all(|it| it.is_ascii_graphic())
+    {
         return Err("the file must contain the token and nothing else".to_owned());
     }
     Ok(token.to_owned())
@@ -71,7 +77,13 @@ mod tests {
                 b"n,,\x01auth=Bearer a.b\x01pool=7\x01\x01"
             );
         }
-        for wrong in ["\n", "Bearer a.b", "a.ä", "a\x01b=c", r#"{"access_token":"a.b"}"#] {
+        for wrong in [
+            "\n",
+            "Bearer a.b",
+            "a.ä",
+            "a\x01b=c",
+            r#"{"access_token":"a.b"}"#,
+        ] {
             assert!(file.message_with(wrong.as_bytes()).is_err(), "{wrong}");
         }
     }

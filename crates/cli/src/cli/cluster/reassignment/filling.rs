@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_text::size;
 use ottla_protocol::ids::TopicPartition;
+use ottla_text::size;
 
 use crate::cli::cluster::disks::{Disks, place_of};
 use crate::planner::{Disk, MAX_FILL, outliers, plan_directories};

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_text::size;
 use ottla_protocol::ids::TopicPartition;
-
+use ottla_text::size;
 
 /// How long the lag may stay without a new minimum. A throttled broker pauses for up to 11 s after a large response.
 const LIMIT: Duration = Duration::from_secs(25);

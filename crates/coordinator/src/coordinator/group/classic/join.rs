@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use ottla_text::first_of;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
+use ottla_text::first_of;
 use uuid::fmt::Hyphenated;
 
 use super::footprint;

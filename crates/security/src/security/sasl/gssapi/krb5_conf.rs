@@ -229,7 +229,11 @@ mod tests {
 
     #[test]
     fn a_realm_and_a_path_keep_their_letters() {
-        let included = [&b"# f\xfcr\n"[..], "[libdefaults]\ndefault_realm = MÜLLER".as_bytes()].concat();
+        let included = [
+            &b"# f\xfcr\n"[..],
+            "[libdefaults]\ndefault_realm = MÜLLER".as_bytes(),
+        ]
+        .concat();
         let conf = read(&[("main", "include DIR/ß".as_bytes()), ("ß", &included)]);
         assert_eq!(conf.unwrap().default_realm.unwrap(), "MÜLLER");
     }

@@ -57,7 +57,9 @@ enum Algorithm {
 impl JwkSet {
     /// Read a set. Keys of other kinds, and those for other uses, are left out.
     pub(super) fn parse(json: &[u8]) -> Result<Self, JwksError> {
-        let text = ottla_text::decode(json).strict().map_err(|_| JwksError::NoKeySet)?;
+        let text = ottla_text::decode(json)
+            .strict()
+            .map_err(|_| JwksError::NoKeySet)?;
         let json: Value = serde_json::from_str(&text).map_err(|_| JwksError::NoKeySet)?;
         let keys = json.get("keys").and_then(Value::as_array);
         let keys = keys.ok_or(JwksError::NoKeySet)?.iter();

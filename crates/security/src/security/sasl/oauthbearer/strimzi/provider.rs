@@ -17,13 +17,13 @@ use crate::clock::{Clock, SystemClock};
 use crate::computation::spawn;
 use crate::config::Password;
 use crate::config::input::read_file;
-use crate::security::sasl::token_file::token_in;
 use crate::config::sasl::strimzi::{ProviderConfig, ProviderLogin, TokenEndpoint};
 use crate::lock::lock;
 use crate::security::http_get::{self, HttpError, Proxies};
 use crate::security::sasl::oauthbearer::authorization::Authorization;
 use crate::security::sasl::oauthbearer::client_credentials::token_in;
 use crate::security::sasl::oauthbearer::refreshing_jwks::{JwksError, client_config};
+use crate::security::sasl::token_file;
 use crate::telemetry::log::Repeats;
 
 /// The logins with one mechanism of a listener that can ask at the same time. Further ones wait within their time.
@@ -214,7 +214,7 @@ async fn token_in_file(path: PathBuf) -> Result<String, JwksError> {
     let file = path.clone();
     let read = spawn::blocking(move || read_file(&file)).await;
     let read = read.unwrap_or_else(|error| Err(std::io::Error::other(error)));
-    let token = read.and_then(|bytes| token_in(&bytes).map_err(std::io::Error::other));
+    let token = read.and_then(|bytes| token_file::token_in(&bytes).map_err(std::io::Error::other));
     token.map_err(|error| JwksError::Read { path, error })
 }
 
