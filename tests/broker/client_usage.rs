@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_problems::OttlaProblemsRequest;
 use ottla_protocol::declared::ottla_usage::{OttlaUsageRequest, UsageRow};
 use ottla_protocol::messages::MetadataRequest;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -188,11 +189,6 @@ async fn page_and_commands_name_cause_and_culprit_in_a_cluster() {
         for warning in warnings {
             assert_eq!(text.matches(warning).count(), 1, "{warning}: {text}");
         }
-        assert!(
-            text.contains("Did the client mean the topic orders?"),
-            "{text}"
-        );
-        assert_eq!(text.matches("removed an ACL").count(), 1, "{text}");
         // Its quota delays it for longer than a request may take.
         assert!(text.contains("requests of client limited"), "{text}");
         for innocent in ["client web-shop", "client backfill"] {
@@ -245,6 +241,24 @@ async fn page_and_commands_name_cause_and_culprit_in_a_cluster() {
     let response = client.call(1, &OttlaUsageRequest::default()).await;
     let denied = ResponseError::ClusterAuthorizationFailed.code();
     assert_eq!((response.error_code, response.rows), (denied, Vec::new()));
+
+    // With Alter on the cluster, she learns which clients fail, but not in a topic that she may not describe.
+    run("acl add --principal alice --operation alter --cluster");
+    let request = OttlaProblemsRequest {
+        lists_problems: true,
+        ..OttlaProblemsRequest::default()
+    };
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while client.call(1, &request).await.error_code == denied {
+        assert!(Instant::now() < deadline, "the ACL is missing");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    misbehave(ports[0].address).await;
+    let listed = format!("{:?}", client.call(1, &request).await.problems);
+    assert!(
+        listed.contains("exporter") && listed.contains("ordres") && !listed.contains("salaries"),
+        "{listed}"
+    );
 
     run("topic create ordres");
     eventually(|| {

@@ -408,6 +408,39 @@ async fn a_member_that_keeps_committing_another_topic_is_named() {
     panic!("{status}");
 }
 
+#[tokio::test]
+async fn the_overview_counts_and_sorts_many_groups_by_their_last_evaluation() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Node::on(OTTLA, dir.path()).started();
+    GroupMember::new(Client::connect(broker.addr()).await, "g", 6_000).await;
+    let mut client = Client::connect(broker.addr()).await;
+    client.create_topic("many", 1, &[]).await;
+    client.produce("many", 0, records::batch(&["x"])).await;
+    for number in 0..1000 {
+        let partition =
+            OffsetCommitRequestPartition::default().with_committed_offset((number != 777).into());
+        let topic = OffsetCommitRequestTopic::default()
+            .with_name(topic_name("many"))
+            .with_partitions(vec![partition]);
+        let request = OffsetCommitRequest::default()
+            .with_group_id(StrBytes::from_string(format!("app-{number}")).into())
+            .with_topics(vec![topic]);
+        let mut attempts = 0..600;
+        while client.call(8, &request).await.topics[0].partitions[0].error_code != 0 {
+            assert!(attempts.next().is_some(), "its coordinator does not load");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+    // Until the next evaluation, the page samples the groups itself.
+    tokio::time::sleep(Duration::from_secs(11)).await;
+    eventually(|| {
+        let page = broker.get("/");
+        (page.contains("all 1,000") && page.contains("app-777"))
+            .then_some(())
+            .ok_or(page)
+    });
+}
+
 #[test]
 fn a_misspelled_key_is_noted_but_a_stray_line_is_not_shown() {
     let dir = tempfile::tempdir().unwrap();
@@ -418,25 +451,6 @@ fn a_misspelled_key_is_noted_but_a_stray_line_is_not_shown() {
         status
             .contains("log.retention.hour looks like a mistake: did you mean log.retention.hours?")
             && !status.contains("hunter2"),
-        "{status}"
-    );
-}
-
-#[tokio::test]
-async fn a_refusal_quotes_the_last_change_of_its_topic() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = Node::on(OTTLA, dir.path()).started();
-    let mut operator = Client::connect(broker.addr()).await.named("operator");
-    operator.create_topic("t", 1, &[]).await;
-    operator
-        .alter_topic("t", &[("max.message.bytes", "10")])
-        .await;
-    let mut producer = Client::connect(broker.addr()).await.named("shop");
-    producer.produce("t", 0, records::batch(&["x"])).await;
-    let status = broker.ask("cluster status --verbose", "").unwrap();
-    let change = status.lines().find(|it| it.contains("may be related"));
-    assert!(
-        change.is_some_and(|it| it.contains("operator") && it.contains("max.message.bytes")),
         "{status}"
     );
 }

@@ -41,7 +41,6 @@ pub(crate) mod first_batches;
 pub(crate) mod known_schemas;
 pub(crate) mod open_transactions;
 pub(crate) mod producer_limit;
-pub(crate) mod recent_changes;
 pub(crate) mod recent_connections;
 pub(crate) mod reply_handles;
 pub(crate) mod stalled_partitions;

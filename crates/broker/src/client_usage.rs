@@ -10,7 +10,6 @@
 //! | `refusal` | the causes for which a client is refused |
 //! | `error_class` | whose fault an error code is, and when it is reported |
 //! | `note` | what a handler knows about an error beyond its code |
-//! | `near_acls` | the ACL that was probably meant to allow what is denied |
 //! | `failing`, `streaks` | the failures that go on |
 //! | `watched` | the clients whose successes matter |
 //! | `warning`, `advice` | lasting failures in words, with their remedies |
@@ -42,7 +41,6 @@ pub(crate) mod error_class;
 pub(crate) mod failing;
 pub(crate) mod handles;
 mod meter;
-pub(crate) mod near_acls;
 pub(crate) mod note;
 mod notices;
 mod partition_rates;

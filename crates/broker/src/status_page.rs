@@ -73,7 +73,6 @@ mod problems;
 mod reader;
 mod records;
 mod remote_tier;
-mod removed_listeners;
 mod reports;
 mod routes;
 mod schema;
@@ -229,6 +228,7 @@ impl Pages {
         let mut samples = self.history.lock();
         samples.add_lags(&evaluation.lags, evaluation.has_all_lags);
         samples.snapshot = evaluation.snapshot;
+        samples.group_rows = Arc::new(evaluation.rows);
     }
 }
 

@@ -3,6 +3,7 @@
 //! that by cause, with the help of `refusals`, `replication` and `symptoms`. `impact` says what it means for clients.
 //! `balance`, `listeners`, `racks` and `deletion_settings` compare the brokers. No I/O.
 
+use ottla_text::first_of;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_tiering::record::TOPIC as TIER_MAP;
@@ -16,11 +17,10 @@ pub use self::expired_records::ExpiredRecords;
 pub use self::impact::Impact;
 #[doc(hidden)]
 pub use self::listeners::compare_listeners;
-#[doc(hidden)]
-pub use self::racks::Racks;
+pub use self::racks::single_rack;
 pub use self::state::{
-    BrokerState, ClusterState, DefaultReplicas, KeptTails, PartitionState, Standing, TopicState,
-    offline_directory, replica_counts,
+    BrokerState, ClusterState, DefaultReplicas, PartitionState, Standing, TopicState,
+    kept_tail_problems, offline_directory, replica_counts,
 };
 use crate::telemetry::events::words::counted;
 pub use crate::telemetry::problem::Severity;
@@ -51,8 +51,6 @@ pub struct Finding {
     /// The brokers that have reported it. Empty if it was seen from outside.
     pub brokers: Vec<i32>,
     about: About,
-    /// Whether it is about a certificate that the other nodes reject, or about the lack of a token for them.
-    is_invalid_between_nodes: bool,
 }
 
 /// What a finding is about, as far as that tells causes from consequences.
@@ -132,7 +130,6 @@ impl Finding {
             problem: Problem::new(kind, subject, text),
             brokers: Vec::new(),
             about: About::Other,
-            is_invalid_between_nodes: false,
         }
     }
 
@@ -150,12 +147,10 @@ impl Finding {
 pub fn assess(cluster: &ClusterState) -> Vec<Finding> {
     let counts = replica_counts(&cluster.topics);
     let absences = cluster.brokers.iter().filter_map(|broker| {
-        let is_voting = cluster.controllers.has_caught_up(broker.id);
         of_standing(
             broker,
             counts.get(&broker.id).copied().unwrap_or_default(),
-            is_voting,
-            &cluster.brokers,
+            cluster,
         )
     });
     let mut findings: Vec<_> = absences.collect();
@@ -188,8 +183,12 @@ pub fn assess(cluster: &ClusterState) -> Vec<Finding> {
     findings.extend(of_tier_map(cluster));
     findings.extend(of_default_replicas(cluster));
     findings.extend(balance::of_imbalance(cluster));
-    findings.extend(of_moves(cluster));
     let mut add = |kind, text| findings.push(Finding::new(kind, Subject::Cluster, text));
+    match cluster.moving {
+        0 => {}
+        1 => add(Kind::Moving, "1 partition is moving".to_owned()),
+        count => add(Kind::Moving, format!("{count} partitions are moving")),
+    }
     for what in &cluster.unchecked {
         add(Kind::Unchecked, format!("not checked: {what}"));
     }
@@ -220,28 +219,6 @@ pub fn count_quiet(findings: &[Finding]) -> Option<String> {
         .reduce(|notes, muted| format!("{notes} and {muted}"))
 }
 
-fn of_moves(cluster: &ClusterState) -> Option<Finding> {
-    let text = match cluster.moving {
-        0 => return None,
-        1 => "1 partition is moving".to_owned(),
-        count => format!("{count} partitions are moving"),
-    };
-    let mut finding = Finding::new(Kind::Moving, Subject::Cluster, text);
-    let down = cluster
-        .brokers
-        .iter()
-        .filter(|it| it.standing == Standing::Down);
-    let down = Vec::from_iter(down.map(|it| it.id));
-    if !down.is_empty() {
-        finding.problem.advice = format!(
-            "If a reassignment adds or keeps a replica on {}, it waits for that. `ottla cluster rebalance --cancel` \
-             cancels those that have an original replica in sync.",
-            named_brokers(&down)
-        );
-    }
-    Some(finding)
-}
-
 fn is_of_own_address(problem: &Problem) -> bool {
     problem.kind == Kind::AddressUnreachable && problem.subject == Subject::Node
 }
@@ -249,8 +226,7 @@ fn is_of_own_address(problem: &Problem) -> bool {
 fn of_standing(
     broker: &BrokerState,
     [replicas, leaders]: [usize; 2],
-    is_voting: bool,
-    all: &[BrokerState],
+    cluster: &ClusterState,
 ) -> Option<Finding> {
     let id = broker.id;
     let finding = |kind, text| Finding::new(kind, Subject::Broker(id), text);
@@ -268,27 +244,23 @@ fn of_standing(
                 .to_owned();
             finding
         }
-        Standing::Down if replicas > 0 => {
+        Standing::Down if replicas > 0 || cluster.may_lack_topics => {
             let text = format!("broker {id} is not running or not reachable");
             let mut finding = finding(Kind::BrokerDown, text).about(About::Absence(id));
             let has_address =
                 |it: &&BrokerState| it.address.is_some() && it.address == broker.address;
-            if let Some(other) = all.iter().filter(has_address).find(|it| !it.is_absent()) {
+            let mut sharing = cluster.brokers.iter().filter(has_address);
+            if let Some(other) = sharing.find(|it| !it.is_absent()) {
                 finding.problem.advice = format!(
                     "Broker {} now has its address. If that is the same node with a new node.id, start it with node.id={id} \
                      and its old data directory. Otherwise move the replicas with `ottla cluster drain {id}`.",
                     other.id
                 );
-            } else if broker.address.is_none() && !is_voting {
-                finding.problem.advice += &format!(
-                    " If it was removed on purpose, `ottla cluster drain {id}` moves its replicas to the other brokers, \
-                     provided that there are enough of them."
-                );
-            } else if is_voting {
+            } else if cluster.controllers.has_caught_up(id) {
                 finding.problem.advice = format!(
                     "Its controller was running a moment ago. Unless the node is starting or stopping, look at its log, and \
                      check that its process.roles includes broker. If it should only be a controller, move its replicas with \
-                     `ottla cluster drain {id}`, and then run `ottla cluster unregister {id}`."
+                     `ottla cluster drain {id}`."
                 );
             }
             finding
@@ -324,7 +296,7 @@ fn of_standing(
 
 /// The problems that the brokers list. Those with the same kind, subject and text are one finding.
 fn reported(brokers: &[BrokerState], is_wanted: impl Fn(&Problem) -> bool) -> Vec<Finding> {
-    let mut equal = BTreeMap::<_, (Vec<(i32, &Problem)>, Option<&Fact>)>::new();
+    let mut equal = BTreeMap::<_, Vec<(i32, &Problem)>>::new();
     for broker in brokers {
         for problem in broker.problems.iter().filter(|it| is_wanted(it)) {
             let key = (
@@ -334,21 +306,20 @@ fn reported(brokers: &[BrokerState], is_wanted: impl Fn(&Problem) -> bool) -> Ve
                 &problem.principal,
                 (problem.unlisted > 0).then_some(problem.severity),
             );
-            let (all, fact) = equal.entry(key).or_default();
-            all.push((broker.id, problem));
-            *fact = fact.or(broker.fact_of(problem));
+            equal.entry(key).or_default().push((broker.id, problem));
         }
     }
-    let findings = equal.into_values().map(|(all, fact)| merged(&all, fact));
-    findings.collect()
+    equal.values().map(|all| merged(all)).collect()
 }
 
 /// The finding for equal problems, of which there is at least one. Details that differ become its evidence.
-fn merged(all: &[(i32, &Problem)], fact: Option<&Fact>) -> Finding {
+fn merged(all: &[(i32, &Problem)]) -> Finding {
+    let fact = all.iter().find_map(|(_, it)| it.fact.as_ref());
     if let Some(Fact::Refused(refused)) = fact {
         return refusals::merged(all, refused);
     }
     let mut problem = all[0].1.clone();
+    problem.fact = fact.cloned();
     // The brokers pass on the problems of nodes that are only controllers.
     let is_passed_on = matches!(problem.subject, Subject::Broker(_));
     let mut brokers = Vec::from_iter(all.iter().map(|(id, _)| *id));
@@ -423,13 +394,10 @@ fn merged(all: &[(i32, &Problem)], fact: Option<&Fact>) -> Finding {
         Kind::Other if problem.is_urgent => About::Fault,
         _ => About::Other,
     };
-    let lacks_token =
-        problem.kind == Kind::TokenNotRenewed && problem.severity == Severity::Problem;
     Finding {
         problem,
         brokers,
         about,
-        is_invalid_between_nodes: lacks_token || fact == Some(&Fact::InvalidCertificate),
     }
 }
 
@@ -562,9 +530,10 @@ fn of_default_replicas(cluster: &ClusterState) -> Option<Finding> {
         1 => "1 topic has".to_owned(),
         count => format!("{count} topics have"),
     };
-    let named = few.iter().take(NAMED);
-    let named = named.map(|(name, fewest, wanted)| format!("{name} ({fewest} of {wanted})"));
-    let topics = with_rest(named.collect::<Vec<_>>().join(", "), few.len());
+    let named = few
+        .iter()
+        .map(|(name, fewest, wanted)| format!("{name} ({fewest} of {wanted})"));
+    let topics = first_of(&Vec::from_iter(named), NAMED);
     let when = if cluster.brokers.iter().any(BrokerState::is_absent) {
         " once enough brokers are running"
     } else if cluster.moving > 0 {
@@ -581,7 +550,7 @@ fn of_default_replicas(cluster: &ClusterState) -> Option<Finding> {
 /// Numbers separated by commas; of many, the first ones.
 pub fn listed(numbers: &[i32]) -> String {
     let named: Vec<_> = numbers.iter().take(NAMED).map(i32::to_string).collect();
-    with_rest(named.join(","), numbers.len())
+    ottla_text::with_rest(named.join(","), numbers.len().saturating_sub(NAMED))
 }
 
 /// As in `broker 1` and `brokers 1,2`.
@@ -589,11 +558,6 @@ pub fn listed(numbers: &[i32]) -> String {
 pub fn named_brokers(ids: &[i32]) -> String {
     let noun = if ids.len() == 1 { "broker" } else { "brokers" };
     format!("{noun} {}", listed(ids))
-}
-
-/// The first [`NAMED`] of `all` things, and how many more there are.
-fn with_rest(named: String, all: usize) -> String {
-    ottla_text::with_rest(named, all.saturating_sub(NAMED))
 }
 
 #[cfg(test)]

@@ -12,7 +12,6 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
-use self::problem::fact::Diagnosed;
 use self::problem::mutes::Mutes;
 use self::problem::node_refusals::NodeRefusals;
 use self::problem::own_failures::OwnFailures;
@@ -249,12 +248,6 @@ impl Telemetry {
         self.find_problems(purpose).into_list()
     }
 
-    /// The problems of this node for a report, with their facts. May block.
-    #[doc(hidden)]
-    pub fn diagnosis(&self) -> Vec<Diagnosed> {
-        self.find_problems(Purpose::Report).into_diagnosed()
-    }
-
     fn find_problems(&self, purpose: Purpose) -> Problems {
         let mut found = Problems::new(purpose, self.clock.now(), self.clock.monotonic());
         let collectors = lock(&self.collectors).clone();
@@ -265,12 +258,8 @@ impl Telemetry {
         self.health.find_problems(&mut found);
         self.recent_problems
             .find(SystemClock.monotonic(), &mut found);
-        for refusal in self.node_refusals.diagnosed_at(found.monotonic) {
-            found.add_diagnosed(refusal);
-        }
-        for failure in self.own_failures.lasting(found.monotonic) {
-            found.add_diagnosed(failure);
-        }
+        found.extend(self.node_refusals.at(found.monotonic));
+        found.extend(self.own_failures.lasting(found.monotonic));
         for collector in collectors {
             collector.find_problems(&mut found);
         }

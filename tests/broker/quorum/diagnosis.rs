@@ -83,38 +83,6 @@ async fn a_follower_that_holds_up_writes_is_named_although_it_stays_in_the_isr()
 }
 
 #[test]
-fn a_listener_that_a_rolling_restart_has_removed_is_noted() {
-    let mut nodes = Node::voters(OTTLA, 3);
-    let listeners = |node: &Node| {
-        format!(
-            "listeners=PLAINTEXT://{},CONTROLLER://{}",
-            node.address, node.controller
-        )
-    };
-    for node in &mut nodes {
-        node.set(&format!("{},OLD://127.0.0.1:0", listeners(node)));
-        node.set(
-            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OLD:PLAINTEXT",
-        );
-    }
-    start(&mut nodes);
-    for node in &mut nodes {
-        let status = node
-            .ask("cluster status --verbose", "")
-            .unwrap_or_else(|it| it);
-        assert!(!status.contains("removed from all brokers"), "{status}");
-        node.stop();
-        node.set(&listeners(node));
-        node.start();
-        node.ready();
-    }
-    shows(
-        &nodes[0],
-        &["OLD has recently been removed from all brokers"],
-    );
-}
-
-#[test]
 fn followers_say_why_they_cannot_reach_their_leader() {
     let mut nodes = Node::voters(OTTLA, 3);
     for node in &mut nodes {

@@ -6,22 +6,21 @@ use std::time::Duration;
 
 use ottla_protocol::ResponseError as E;
 use ottla_protocol::ids::{LeaderEpoch, PartitionIndex};
-use ottla_protocol::record::validate::TopicCodec;
 
 use super::Broker;
-use super::recent_changes::RecentChanges;
+use crate::client_usage::SLOW;
 use crate::client_usage::error_class::{is_fencing, is_redirect};
 use crate::client_usage::failing::Failing;
 use crate::client_usage::refusal::{Cause, Refusal, span_of};
-use crate::client_usage::{SLOW, near_acls};
 use crate::coordinator::group::partition_for;
 use crate::metadata::image::{MetadataImage, TopicImage};
 use crate::metadata::service::MetadataService;
 use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal};
+use crate::partition::topic::Topic;
 use crate::security::ResourceType;
 use crate::telemetry::events::Action;
 use crate::telemetry::events::words::{counted, rough_span};
-use crate::telemetry::problem::{Problem, Problems};
+use crate::telemetry::problem::Problems;
 
 const RAISE_TIMEOUT: &str =
     "Raise the client's request timeout, because retries without idempotence create duplicates.";
@@ -63,17 +62,8 @@ impl Broker {
             self.diagnose(image, failing);
         }
         isolated.retain(|it| !it.cause.is_of_cluster());
-        let changes = RecentChanges::of(&self.telemetry().events, found.now);
-        let warnings = all.iter().map(|it| (it, it.problem()));
-        for (failing, problem) in warnings.chain(isolated.iter().map(|it| (it, it.note()))) {
-            found.add_with(&problem, |problem| {
-                failing.suggest_topic(image, problem);
-                problem
-                    .evidence
-                    .extend(near_acls::evidence(failing, image.acls.iter()));
-                add_change(problem, failing, &changes);
-            });
-        }
+        found.extend(all.iter().map(Failing::problem));
+        found.extend(isolated.iter().map(Failing::note));
         found.extend(self.usage.notices(image));
         self.find_timed_out_transactions(&all, found);
     }
@@ -93,9 +83,9 @@ impl Broker {
         if let Cause::Slow(api) | Cause::Stalled(api) = failing.cause
             && failing.advice.is_none()
             && let Some(topic) = replicated_by(api, &failing.subject)
+            && let Some(topic) = self.partitions().topic(topic)
         {
             self.blame_followers(&topic, failing);
-            blame_reassignments(image, failing);
         }
         let Some((_, error)) = failing.answer else {
             return;
@@ -112,9 +102,6 @@ impl Broker {
         }
         if failing.cause == Cause::MissingTopic {
             self.blame_deletion(failing);
-        }
-        if failing.cause == Cause::TooLarge {
-            self.blame_codec(failing);
         }
         if !matches!(failing.cause, Cause::Request | Cause::Cluster) {
             return;
@@ -152,10 +139,7 @@ impl Broker {
     }
 
     /// Name the in-sync followers that need long for new records of `topic`.
-    fn blame_followers(&self, topic: &str, failing: &mut Failing) {
-        let Some(topic) = self.partitions().topic(topic) else {
-            return;
-        };
+    fn blame_followers(&self, topic: &Topic, failing: &mut Failing) {
         let mut delays = BTreeMap::<_, Duration>::new();
         for leader in topic.partitions().filter_map(|it| it.leader_state()) {
             for id in leader.isr().committed() {
@@ -168,20 +152,9 @@ impl Broker {
         for (id, delay) in &delays {
             failing.reason += &format!("; broker {id} needs {} to replicate", span_of(*delay));
         }
-        failing.advice = match delays.len() {
-            0 => None,
-            1 => Some("Look at the disk, the CPU and the network of that follower."),
-            _ => Some(
-                "Several followers are slow, so look at the network and the load of the leader.",
-            ),
-        };
-    }
-
-    fn blame_codec(&self, failing: &mut Failing) {
-        let topic = self.partitions().topic(&failing.subject);
-        if topic.is_some_and(|it| it.rules().codec != TopicCodec::Producer) {
+        if !delays.is_empty() {
             failing.advice = Some(
-                "Send smaller batches, raise the topic's limit, or set compression.type=producer if that compresses better.",
+                "Look at the disks and the CPU of these followers, and at the network to their leader.",
             );
         }
     }
@@ -303,45 +276,15 @@ impl Broker {
     }
 }
 
-/// Add the last change of the topic or the group for which a client fails. A change names its client, so only a problem that
-/// is private gets one.
-fn add_change(problem: &mut Problem, failing: &Failing, changes: &RecentChanges) {
-    let subject = |of_type| (failing.resource_type == of_type).then_some(&*failing.subject);
-    let is_used = |topic: &str| subject(ResourceType::Topic) == Some(topic);
-    if problem.subject.is_private() {
-        let of_resource = || match failing.answer {
-            Some((_, E::UnknownTopicId | E::InconsistentTopicId)) if !failing.is_of_topic() => {
-                changes.of_deletion()
-            }
-            _ => changes.evidence(subject(ResourceType::Group), is_used),
-        };
-        (problem.evidence).extend(changes.of_access(problem.kind).or_else(of_resource));
-    }
-}
-
 /// The topic whose replication a response of `api` waits for. `subject` is the topic of a Produce request.
-fn replicated_by(api: &str, subject: &str) -> Option<String> {
-    let topic = match api {
-        "Produce" => subject,
-        "OffsetCommit" | "TxnOffsetCommit" => OFFSETS_TOPIC,
+fn replicated_by<'a>(api: &str, subject: &'a str) -> Option<&'a str> {
+    match api {
+        "Produce" => Some(subject),
+        "OffsetCommit" | "TxnOffsetCommit" => Some(OFFSETS_TOPIC),
         "InitProducerId" | "AddPartitionsToTxn" | "AddOffsetsToTxn" | "EndTxn" => {
-            TRANSACTIONS_TOPIC
+            Some(TRANSACTIONS_TOPIC)
         }
-        _ => return None,
-    };
-    Some(topic.to_owned())
-}
-
-/// A reassignment shares the network and the disks with the replication that slow writes wait for.
-fn blame_reassignments(image: &MetadataImage, failing: &mut Failing) {
-    let partitions = image.topics.iter().flat_map(|it| it.partitions());
-    let moving = partitions.filter(|(_, it)| it.is_reassigning()).count();
-    if moving > 0 {
-        failing.reason += &format!(
-            "; a reassignment is copying {}",
-            counted(moving, "partition")
-        );
-        failing.advice = Some("If the delays began with that reassignment, throttle or cancel it.");
+        _ => None,
     }
 }
 

@@ -4,8 +4,8 @@
 use super::Broker;
 use super::open_transactions::Initialization;
 use crate::client_usage::failing::Failing;
-use crate::telemetry::events::words::{counted, span};
-use crate::telemetry::problem::{Kind, Problem, Problems, Severity, Subject, named};
+use crate::telemetry::events::words::span;
+use crate::telemetry::problem::{Kind, Problem, Problems, Severity, Subject, Text};
 
 const COMMIT_SOONER: &str = "Let the producer commit sooner, or raise its transaction.timeout.ms.";
 
@@ -17,35 +17,28 @@ impl Broker {
         let is_listed = |id: &str| {
             (failing.iter()).any(|it| it.subject == id && it.advice == Some(COMMIT_SOONER))
         };
-        let problem = |id: &str, what: &str, state: &str, timeout_ms| {
+        let problem = |id: &str, what: &'static str, state: &'static str, timeout_ms| {
             let client = self.transactional_clients.in_brackets(id);
-            let text = format!("{what} of transactional id {}{client} {state}", named(id));
-            Problem::new(Kind::RequestsRefused, Subject::Client(id.into()), text)
+            let text =
+                Text::from(what) + " of transactional id " + Text::name(id) + client + " " + state;
+            Problem::from_text(Kind::RequestsRefused, Subject::Client(id.into()), text)
                 .with_detail(timed_out(timeout_ms))
+                .with_advice(COMMIT_SOONER)
         };
         for (id, timeout_ms) in timeouts.lasting(found.monotonic) {
             if !is_listed(&id) {
-                found.add(
-                    problem(&id, "the transactions", "keep timing out", timeout_ms)
-                        .with_advice(COMMIT_SOONER),
-                );
-            }
-        }
-        let mut isolated = timeouts.isolated(found.monotonic);
-        isolated.retain(|(id, _)| !is_listed(id));
-        if let [(id, timeout_ms), earlier @ ..] = &isolated[..] {
-            let mut note = problem(id, "a transaction", "has timed out recently", *timeout_ms);
-            if !earlier.is_empty() {
-                let ids = counted(earlier.len(), "other transactional id");
-                note.evidence.push(format!(
-                    "the same has happened to {ids}, such as {}",
-                    named(&earlier[0].0)
+                found.add(problem(
+                    &id,
+                    "the transactions",
+                    "keep timing out",
+                    timeout_ms,
                 ));
             }
-            found.add(
-                note.with_advice(COMMIT_SOONER)
-                    .with_severity(Severity::Note),
-            );
+        }
+        let mut isolated = timeouts.isolated(found.monotonic).into_iter();
+        if let Some((id, timeout_ms)) = isolated.find(|(id, _)| !is_listed(id)) {
+            let note = problem(&id, "a transaction", "has timed out recently", timeout_ms);
+            found.add(note.with_severity(Severity::Note));
         }
     }
 

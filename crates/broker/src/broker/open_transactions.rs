@@ -18,7 +18,7 @@ use crate::coordinator::transaction::state::TransactionState;
 use crate::lock::lock;
 use crate::request::RequestContext;
 use crate::telemetry::events::words::rough_span;
-use crate::telemetry::problem::{Kind, Problem, Subject, named};
+use crate::telemetry::problem::{Kind, Problem, Subject, Text, named};
 
 /// Maximum number of transactions in an answer. The oldest are kept.
 const MAX_TRANSACTIONS: usize = 1000;
@@ -43,16 +43,15 @@ pub(crate) struct TransactionalClients {
 /// The last InitProducerId of a transactional id.
 #[derive(Clone, Debug)]
 pub(super) struct Initialization {
-    /// In words.
-    pub(super) client: String,
+    pub(super) client: Text,
     pub(super) epoch: ProducerEpoch,
 }
 
 impl TransactionalClients {
     pub(crate) fn note(&self, id: &str, epoch: ProducerEpoch, context: &RequestContext<'_>) {
-        let client = named(context.client_id.as_deref().unwrap_or_default());
+        let client = Text::name(context.client_id.as_deref().unwrap_or_default());
         let address = context.connection.peer_addr.ip().to_canonical();
-        let client = format!("client {client} at {address}");
+        let client = "client " + client + " at " + Text::words(address);
         let key = self.hasher.hash_one(id);
         let (clients, order) = &mut *lock(&self.clients);
         if clients
@@ -76,9 +75,9 @@ impl TransactionalClients {
     }
 
     /// The client as an addition to its transactional id in a sentence. Empty if it is unknown.
-    pub(super) fn in_brackets(&self, id: &str) -> String {
+    pub(super) fn in_brackets(&self, id: &str) -> Text {
         self.of(id)
-            .map_or_else(String::new, |it| format!(" ({})", it.client))
+            .map_or_else(Text::default, |it| " (" + it.client + ")")
     }
 }
 
@@ -94,7 +93,7 @@ impl Broker {
         let clients = &self.transactional_clients;
         let notes = listed
             .iter()
-            .map(|(id, it)| note_of_old(id, &clients.in_brackets(id), it, now));
+            .map(|(id, it)| note_of_old(id, clients.in_brackets(id), it, now));
         notes.collect()
     }
 
@@ -114,7 +113,7 @@ impl Broker {
             client: self
                 .transactional_clients
                 .of(&id)
-                .map(|it| it.client)
+                .map(|it| it.client.to_string())
                 .unwrap_or_default(),
             id: id.to_string(),
             producer_id: it.producer_id.0,
@@ -133,19 +132,17 @@ fn is_old(transaction: &Description, now: Timestamp) -> bool {
         && now.0.saturating_sub(transaction.started_at.0) >= OLD_MS
 }
 
-fn note_of_old(id: &str, client: &str, transaction: &Description, now: Timestamp) -> Problem {
+fn note_of_old(id: &str, client: Text, transaction: &Description, now: Timestamp) -> Problem {
     let topics = Vec::from_iter(transaction.partitions.keys().map(|it| named(it)));
-    let text = format!(
-        "the transaction of transactional id {}{client} is still open",
-        named(id)
-    );
+    let text = "the transaction of transactional id " + Text::name(id) + client + " is still open";
     let detail = format!(
         "it has held back {} for {}, and times out after {}",
         first_of(&topics, NAMED_TOPICS),
         rough_span(now.0.saturating_sub(transaction.started_at.0)),
         rough_span(transaction.timeout_ms.into())
     );
-    Problem::new(Kind::TransactionOpen, Subject::Client(id.to_owned()), text).with_detail(detail)
+    Problem::from_text(Kind::TransactionOpen, Subject::Client(id.to_owned()), text)
+        .with_detail(detail)
 }
 
 #[cfg(test)]
@@ -166,7 +163,7 @@ mod tests {
         };
         let later = Timestamp(1000 + OLD_MS);
         assert!(!is_old(&transaction, Timestamp(later.0 - 1)) && is_old(&transaction, later));
-        let note = note_of_old("sink", " (client flink)", &transaction, later);
+        let note = note_of_old("sink", " (client flink)".into(), &transaction, later);
         assert!(
             note.line()
                 .contains("sink (client flink) is still open: it has held back pay")

@@ -20,31 +20,6 @@ pub(crate) fn of_read(error: &ReadError) -> Option<&'static str> {
     })
 }
 
-/// How a batch does not continue the sequence numbers of its producer.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum OutOfOrder {
-    Ahead,
-    Behind,
-    /// It is the first one of a new epoch, but does not begin at 0.
-    NewEpoch,
-}
-
-impl OutOfOrder {
-    pub(crate) const fn advice(self) -> &'static str {
-        match self {
-            Self::Ahead => {
-                "The records in between are not in the log, so check the producer's log for failed deliveries, and restart it."
-            }
-            Self::Behind => {
-                "The log already has a later batch, so allow the producer only one request in flight, or upgrade its library."
-            }
-            Self::NewEpoch => {
-                "Check the producer's log for failed deliveries, restart it, and upgrade its library if this recurs."
-            }
-        }
-    }
-}
-
 macro_rules! codes {
     ($( $($error:ident)|+ $(in $($api:literal)|+)?: $reason:literal $advice:literal; )*) => {
         /// The reason and the advice. Either may be empty.
@@ -124,7 +99,7 @@ codes! {
     ConcurrentTransactions: "its previous transaction has not ended, because the markers are not written yet"
         "If `ottla transaction list` shows that it does not end, check that all its partitions can be written.";
     OutOfOrderSequenceNumber | UnknownProducerId: "its sequence numbers do not continue those in the log"
-        "Restart the producer, and raise producer.id.expiration.ms if it fails after being idle.";
+        "Check the producer's log for failed deliveries, and restart it. Raise producer.id.expiration.ms if it fails after being idle.";
 
     // Partitions.
     OffsetOutOfRange in "DeleteRecords": "it asks to delete up to an offset that is negative or above the high watermark"

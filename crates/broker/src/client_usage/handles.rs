@@ -149,27 +149,13 @@ impl Handles {
             self.client_id = client_id.into();
             self.rows.clear();
         }
-        // A binary search that begins with the last row, which is mostly the one.
-        let (id, rows) = (topic.id.0.as_u128(), self.rows.as_slice());
-        let (mut low, mut at, mut high) = (0, self.last, rows.len());
-        while at < high {
-            let row = &rows[at];
-            if row.topic_id == id {
-                self.last = at;
-                let counters = &*row.counters;
-                return if counters.is_dropped() {
-                    None
-                } else {
-                    Some(counters)
-                };
-            } else if row.topic_id < id {
-                low = at + 1;
-            } else {
-                high = at;
-            }
-            at = low + (high - low) / 2;
+        // The last row is mostly the one.
+        let id = topic.id.0.as_u128();
+        if self.rows.get(self.last).is_none_or(|it| it.topic_id != id) {
+            self.last = self.rows.binary_search_by_key(&id, |it| it.topic_id).ok()?;
         }
-        None
+        let counters = &*self.rows[self.last].counters;
+        (!counters.is_dropped()).then_some(counters)
     }
 
     /// Get the counters from the table.

@@ -7,7 +7,7 @@ use ottla_protocol::ResponseError;
 
 use crate::security::{Operation, ResourceType};
 use crate::telemetry::events::words::span;
-use crate::telemetry::problem::named;
+use crate::telemetry::problem::Text;
 use crate::telemetry::problem::streak::Pattern;
 use crate::telemetry::request::error_name;
 
@@ -169,15 +169,14 @@ pub(super) fn failure_of((api, error): (&str, ResponseError)) -> String {
 }
 
 /// A resource as a part of a sentence.
-pub(super) fn named_resource(resource_type: ResourceType, name: &str) -> String {
-    let (is_any, name) = (name.is_empty(), named(name));
+pub(super) fn named_resource(resource_type: ResourceType, name: &str) -> Text {
     match resource_type {
-        ResourceType::Topic if is_any => "any topic".to_owned(),
-        ResourceType::Topic => format!("topic {name}"),
-        ResourceType::Group => format!("group {name}"),
-        ResourceType::Cluster => "the cluster".to_owned(),
-        ResourceType::TransactionalId => format!("transactional id {name}"),
-        ResourceType::DelegationToken => "a delegation token".to_owned(),
-        ResourceType::User => "another user".to_owned(),
+        ResourceType::Topic if name.is_empty() => "any topic".into(),
+        ResourceType::Topic => "topic " + Text::topic(name),
+        ResourceType::Group => "group " + Text::name(name),
+        ResourceType::Cluster => "the cluster".into(),
+        ResourceType::TransactionalId => "transactional id " + Text::name(name),
+        ResourceType::DelegationToken => "a delegation token".into(),
+        ResourceType::User => "another user".into(),
     }
 }

@@ -6,7 +6,7 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
-use std::hash::{BuildHasher, Hash, RandomState};
+use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
@@ -96,7 +96,9 @@ impl Streaks {
             && refusal.cause == Cause::Request
             && refusal.pattern == Pattern::Refused
         {
-            let key = self.hash((failing.fault(), &client.user, client.address));
+            let key = self
+                .hasher
+                .hash_one((failing.fault(), &client.user, client.address));
             let entry = add(
                 &mut self.refusals,
                 key,
@@ -106,12 +108,10 @@ impl Streaks {
             );
             entry.is_of_any_subject = true;
         }
-        let key = self.key_of(&failing);
+        let key = self
+            .hasher
+            .hash_one((failing.fault(), &failing.user, &failing.subject));
         add(&mut self.refusals, key, failing, refusal.pattern, now);
-    }
-
-    fn key_of(&self, refusal: &Failing) -> u64 {
-        self.hash((refusal.fault(), &refusal.user, &refusal.subject))
     }
 
     /// Add a failure that a success ends. Returns whether its streak is lasting.
@@ -169,10 +169,6 @@ impl Streaks {
             retries.may_have_recovered = true;
             streak.set_pattern(Pattern::Occasional);
         }
-    }
-
-    fn hash(&self, key: impl Hash) -> u64 {
-        self.hasher.hash_one(key)
     }
 
     /// Forget the streaks that have ended, and those of missing topics that have been created since.

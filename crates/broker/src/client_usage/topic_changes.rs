@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::{Client, ClientUsage};
 use crate::metadata::image::MetadataImage;
-use crate::telemetry::problem::{Kind, Problem, Severity, Subject, named};
+use crate::telemetry::problem::{Kind, Problem, Severity, Subject, Text};
 
 /// The configs that decide when records are deleted.
 const RETENTION_CONFIGS: [&str; 3] = ["cleanup.policy", "retention.ms", "retention.bytes"];
@@ -48,17 +48,18 @@ fn of_dropped_configs(
     let was_compacted = lost.iter().any(|(_, value)| value.contains("compact"));
     let lost = Vec::from_iter(lost.iter().map(|(key, value)| format!("{key}={value}")));
     let id = &client.id;
-    let text = format!(
-        "client {} has removed {} from topic {topic}",
-        named(id),
-        lost.join(", ")
-    );
+    let text = "client "
+        + Text::name(id)
+        + " has removed "
+        + Text::words(lost.join(", "))
+        + " from topic "
+        + Text::topic(topic);
     let detail = format!(
         "its AlterConfigs request has reset all configs that it left out; last from {}",
         client.address
     );
     let advice = "Set these configs again with `ottla topic alter`, and let the client use IncrementalAlterConfigs.";
-    let problem = Problem::new(Kind::DoubtfulSetting, Subject::Client(id.to_string()), text);
+    let problem = Problem::from_text(Kind::DoubtfulSetting, Subject::Client(id.to_string()), text);
     (!lost.is_empty()).then(|| Problem {
         severity: if was_compacted {
             Severity::Warning

@@ -1,17 +1,14 @@
 //! Lasting failures as entries in the node's list of problems. No I/O.
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::compression::Compression;
-use ottla_protocol::record::batch::BatchHeader;
 
 use super::advice;
 use super::error_class::{Work, classify};
 use super::failing::Failing;
 use super::refusal::{Cause, failure_of, named_resource};
-use crate::metadata::image::MetadataImage;
 use crate::security::{Operation, ResourceType};
 use crate::telemetry::events::words::counted;
-use crate::telemetry::problem::{ANY_PRINCIPAL, Kind, Problem, Severity, Subject, argument, named};
+use crate::telemetry::problem::{ANY_PRINCIPAL, Kind, Problem, Severity, Subject, Text, argument};
 
 impl Failing {
     pub(crate) fn kind(&self) -> Kind {
@@ -42,38 +39,18 @@ impl Failing {
         self.resource_type == ResourceType::Topic && !self.subject.is_empty()
     }
 
-    /// Tell a client whose topic does not exist which one it may mean.
-    pub(crate) fn suggest_topic(&self, image: &MetadataImage, problem: &mut Problem) {
-        let is_missing = self.is_of_topic() && image.topics.by_name(&self.subject).is_none();
-        if !is_missing || self.cause.is_general() || self.advice.is_some() {
-            return;
-        }
-        let topics = image.topics.iter().map(|topic| &**topic.name());
-        if let Some(similar) = similar(&self.subject, topics) {
-            problem.advice = format!(
-                "Did the client mean the topic {similar}? {}",
-                problem.advice
-            );
-        } else if self.cause != Cause::MissingTopic {
-            problem
-                .advice
-                .insert_str(0, "There is no such topic, so check its name. ");
-        }
-    }
-
     /// The note for a refusal that is not lasting.
     pub(crate) fn note(&self) -> Problem {
-        let clients = self.who().1;
-        let text = format!("{} have failed recently", self.requests(&clients));
-        Problem {
-            text,
-            severity: Severity::Note,
-            ..self.problem()
-        }
+        let note = self.with_text(self.requests() + " have failed recently");
+        note.with_severity(Severity::Note)
     }
 
     /// The problem. Its text is the same on all nodes that refuse the client, so that it becomes one line.
     pub(crate) fn problem(&self) -> Problem {
+        self.with_text(self.text())
+    }
+
+    fn with_text(&self, text: Text) -> Problem {
         let (first_client, clients) = self.who();
         let mut addresses = Vec::from_iter(self.clients.iter().map(|(_, it)| it.to_string()));
         addresses.sort();
@@ -90,10 +67,9 @@ impl Failing {
             .advice
             .map_or_else(|| self.usual_advice(), str::to_owned);
         let kind = self.kind();
-        let text = self.text(&clients);
         if matches!(kind, Kind::WritesFailing | Kind::ReadsFailing) {
             // Every reader has to learn of it, but not every reader may see clients.
-            let problem = Problem::new(kind, Subject::Topic(self.subject.clone()), text);
+            let problem = Problem::from_text(kind, Subject::Topic(self.subject.clone()), text);
             return Problem {
                 evidence: vec![format!("it affects {clients}, last from {addresses}")],
                 ..problem.with_detail(reason).with_advice(advice)
@@ -121,62 +97,55 @@ impl Failing {
         Problem {
             severity,
             principal: names_user.then(|| format!("User:{}", self.user)),
-            ..Problem::new(kind, Subject::Client(first_client), text)
+            ..Problem::from_text(kind, Subject::Client(first_client), text)
                 .with_detail(detail)
                 .with_advice(advice)
         }
     }
 
-    fn requests(&self, clients: &str) -> String {
+    fn requests(&self) -> Text {
+        let requests = "requests of " + self.who().1;
         if self.subject.is_empty() {
-            return format!("requests of {clients}");
+            return requests;
         }
-        let resource = named_resource(self.resource_type, &self.subject);
-        format!("requests of {clients} for {resource}")
+        requests + " for " + named_resource(self.resource_type, &self.subject)
     }
 
-    fn text(&self, clients: &str) -> String {
+    fn text(&self) -> Text {
+        let clients = self.who().1;
         let resource = named_resource(self.resource_type, &self.subject);
-        let requests = format!("the {}", self.requests(clients));
+        let requests = "the " + self.requests();
+        let of_api = |api: &'static str| Text::from("the ") + api + " " + self.requests();
         match self.cause {
-            Cause::Connection("authentication") => format!("the logins of {clients} keep failing"),
-            Cause::Connection("proxy_header") => {
-                format!("the connections of {clients} keep being closed for a PROXY header")
-            }
-            Cause::Connection(_) => format!("the connections of {clients} keep being closed"),
+            Cause::Connection("authentication") => "the logins of " + clients + " keep failing",
+            Cause::Connection(_) => "the connections of " + clients + " keep being closed",
             Cause::Denied { operation, .. } => {
-                format!("{operation} on {resource} keeps being denied to {clients}")
+                Text::words(operation) + " on " + resource + " keeps being denied to " + clients
             }
             Cause::Aborted => {
-                format!("the transactions of {resource} keep being aborted by {clients}")
+                "the transactions of " + resource + " keep being aborted by " + clients
             }
-            Cause::Slow(api) => format!("the {api} {} are slow", self.requests(clients)),
-            Cause::Stalled(api) => format!(
-                "the {api} {} keep taking several seconds, and may time out",
-                self.requests(clients)
-            ),
-            Cause::Throttled => format!("{requests} keep being throttled"),
+            Cause::Slow(api) => of_api(api) + " are slow",
+            Cause::Stalled(api) => of_api(api) + " keep taking several seconds, and may time out",
+            Cause::Throttled => requests + " keep being throttled",
             Cause::MissingTopic if self.subject.is_empty() => {
-                format!("a topic with an empty name is missing for {clients}")
+                "a topic with an empty name is missing for " + clients
             }
-            Cause::MissingTopic => format!("{resource} is missing for {clients}"),
+            Cause::MissingTopic => resource + " is missing for " + clients,
             Cause::Cluster | Cause::Misconfigured => match self.kind() {
-                Kind::WritesFailing => format!("writes to {resource} keep failing"),
-                Kind::ReadsFailing => format!("reads from {resource} keep failing"),
-                _ => format!("{requests} keep failing"),
+                Kind::WritesFailing => "writes to " + resource + " keep failing",
+                Kind::ReadsFailing => "reads from " + resource + " keep failing",
+                _ => requests + " keep failing",
             },
             Cause::Request if matches!(self.answer, Some((_, ResponseError::RequestTimedOut))) => {
-                format!("{requests} keep timing out")
+                requests + " keep timing out"
             }
-            Cause::Request | Cause::Routine => format!("{requests} keep being refused"),
-            _ if self.subject.is_empty() => format!("{requests} keep being refused"),
+            Cause::Request | Cause::Routine => requests + " keep being refused",
+            _ if self.subject.is_empty() => requests + " keep being refused",
             Cause::TooLarge => {
-                format!("{resource} keeps refusing the records of {clients} as too large")
+                resource + " keeps refusing the records of " + clients + " as too large"
             }
-            Cause::MissingKey => {
-                format!("{resource} keeps refusing the records of {clients} for lack of a key")
-            }
-            _ => format!("{resource} keeps refusing the records of {clients}"),
+            _ => resource + " keeps refusing the records of " + clients,
         }
     }
 
@@ -212,7 +181,7 @@ impl Failing {
     }
 
     /// The id of the first client, and all of them in words. One without an id goes by its address.
-    fn who(&self) -> (String, String) {
+    fn who(&self) -> (String, Text) {
         let names = self.clients.iter().map(|(id, address)| {
             if id.is_empty() {
                 address.to_string()
@@ -222,11 +191,11 @@ impl Failing {
         });
         let mut names: Vec<_> = names.collect();
         names.dedup();
-        let listed = Vec::from_iter(names.iter().map(|it| named(it))).join(", ");
+        let listed = Text::list(names.iter().map(|it| Text::name(it)));
         let words = match names.len() {
-            1 => format!("client {listed}"),
-            _ if self.has_more_clients => format!("the clients {listed} and others"),
-            _ => format!("the clients {listed}"),
+            1 => "client " + listed,
+            _ if self.has_more_clients => "the clients " + listed + " and others",
+            _ => "the clients " + listed,
         };
         (names.into_iter().next().unwrap_or_default(), words)
     }
@@ -357,54 +326,9 @@ impl Failing {
     }
 }
 
-/// What may keep a batch from being read.
-pub(crate) fn contents_of(batch: &BatchHeader) -> String {
-    if batch.is_control() {
-        return "a transaction marker".to_owned();
-    }
-    let codec = match Compression::from_id(batch.codec_id()) {
-        Some(Compression::None) => "no",
-        codec => codec.map_or("unknown", Compression::name),
-    };
-    let timestamps = if batch.max_timestamp().0 < 0 {
-        ", and without timestamps"
-    } else {
-        ""
-    };
-    let size = batch.size().unwrap_or(0);
-    let first = batch.base_offset();
-    let last = batch.last_offset();
-    format!(
-        "a batch of {size} bytes for the offsets {first} to {last}, with {codec} compression{timestamps}"
-    )
-}
-
-/// The one of `topics` of which `name` may be a misspelling.
-fn similar<'a>(name: &str, topics: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let plain = |name: &str| name.trim().to_lowercase().replace(['.', '_'], "-");
-    let (name, most) = (plain(name), if name.len() < 8 { 1 } else { 2 });
-    let near = topics.filter(|topic| topic.len().abs_diff(name.len()) <= most);
-    let distances = near.map(|topic| (strsim::osa_distance(&name, &plain(topic)), topic));
-    let (distance, topic) = distances.min()?;
-    (distance <= most).then_some(topic)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_near_name_is_suggested() {
-        let topics = ["orders", "payments.eu", "logs"];
-        for (name, expected) in [
-            ("ordres", Some("orders")),
-            ("Orders ", Some("orders")),
-            ("payment_eu", Some("payments.eu")),
-            ("jobs", None),
-        ] {
-            assert_eq!(similar(name, topics.into_iter()), expected, "{name}");
-        }
-    }
 
     #[test]
     fn the_advice_raises_the_limit_that_was_exceeded() {
@@ -447,6 +371,7 @@ mod tests {
             assert!(problem.advice.contains(" TOPIC") && !problem.advice.contains("reboot"));
             assert!(!problem.line().contains(['`', '\n']), "{problem:?}");
             assert_eq!(problem.principal.as_deref(), Some("User:alice"));
+            assert_eq!(problem.topics, Some(vec![lasting.subject.clone()]));
             let hidden = Problem {
                 principal: None,
                 ..problem

@@ -18,7 +18,7 @@ use crate::metadata::controller::{ApiError, error_text, failed_credentials};
 use crate::request::RequestContext;
 use crate::security::sasl::scram::salted_password_len;
 use crate::security::{Operation, Resource};
-use crate::telemetry::problem::{Kind, Problem, Subject, named};
+use crate::telemetry::problem::{Kind, Problem, Subject, Text};
 
 /// The AlterUserScramCredentials API.
 #[derive(Debug)]
@@ -76,13 +76,12 @@ fn note_unusable(
         return;
     };
     let id = cut(context.client());
-    let text = format!(
-        "client {} has stored a SCRAM credential with which no login can succeed",
-        named(id)
-    );
+    let text = "client "
+        + Text::name(id)
+        + " has stored a SCRAM credential with which no login can succeed";
     let problem = Problem {
         principal: Some(format!("User:{}", cut(&upsertion.name))),
-        ..Problem::new(Kind::LoginFailing, Subject::Client(id.to_owned()), text)
+        ..Problem::from_text(Kind::LoginFailing, Subject::Client(id.to_owned()), text)
             .with_detail(format!("its salted password has {length} bytes instead of {expected}"))
             .with_advice("Let that client send the PBKDF2 hash of the password, or set it with `ottla user add`.")
     };

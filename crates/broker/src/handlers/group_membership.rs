@@ -7,7 +7,7 @@ use crate::coordinator::group::message::GroupRequest;
 use crate::request::RequestContext;
 use crate::telemetry::events::words::quoted;
 use crate::telemetry::events::{Action, NewEvent};
-use crate::telemetry::problem::{Kind, Problem, Severity, Subject, named};
+use crate::telemetry::problem::{Kind, Problem, Severity, Subject, Text};
 
 /// Marks the entry of a connection whose member has said that it polled too late.
 const LATE_POLL: &str = "late poll";
@@ -71,12 +71,11 @@ fn reports_late_poll(request: &GroupRequest) -> bool {
 /// A member of a streams group has asked all instances of its application to stop.
 pub(super) fn note_shutdown(broker: &Broker, context: &RequestContext<'_>, group: &str) {
     let client = Client::of(context);
-    let text = format!(
-        "client {} has shut down all instances of the Streams application {}",
-        named(&client.id),
-        named(group)
-    );
-    let problem = Problem::new(Kind::GroupDeserted, Subject::Group(group.to_owned()), text)
+    let text = "client "
+        + Text::name(&client.id)
+        + " has shut down all instances of the Streams application "
+        + Text::name(group);
+    let problem = Problem::from_text(Kind::GroupDeserted, Subject::Group(group.to_owned()), text)
         .with_detail(format!("it is at {}", client.address))
         .with_advice("Its log has the fatal error. Correct that, and start all instances again.")
         .with_severity(Severity::Note);

@@ -31,7 +31,6 @@ use super::current_leader::CurrentLeaders;
 use super::outcomes::{About, Outcomes, client_id_of, copy, either};
 use super::{Api, Reply, RequestError, ResponseFuture};
 use crate::broker::Broker;
-use crate::client_usage::advice;
 use crate::client_usage::handles::{self, Direction};
 use crate::client_usage::note::Note;
 use crate::client_usage::refusal::Cause;
@@ -573,9 +572,7 @@ impl TopicProduce<'_> {
             _ if failure.reason == failure.cause.to_string() => "",
             _ => &failure.reason,
         };
-        let note = Note::new(failure.cause, reason)
-            .caused_by(cause)
-            .advising(failure.out_of_order.map(advice::OutOfOrder::advice));
+        let note = Note::new(failure.cause, reason).caused_by(cause);
         handles::explain(note.on(&self.topic.name, Some(index)));
         if failure.is_lost_race {
             return;

@@ -34,9 +34,8 @@ use crate::metadata::topic_name::{OFFSETS_TOPIC, is_internal};
 use crate::security::{Operation, Resource};
 use crate::telemetry::events::Event;
 use crate::telemetry::problem::audience::Audience;
-use crate::telemetry::problem::fact::Diagnosed;
 use crate::telemetry::problem::mutes::{MUTES, Mutes};
-use crate::telemetry::problem::{Problem, Subject, wire};
+use crate::telemetry::problem::{Problem, Purpose, Subject, wire};
 
 /// The cluster as this node can see it. All methods may block.
 pub(super) struct Cluster<'a> {
@@ -192,7 +191,7 @@ impl Cluster<'_> {
     /// Ask all brokers for their problems. The function waits for the lists.
     pub(super) fn ask_problems(
         &self,
-    ) -> impl FnOnce() -> HashMap<i32, Result<Vec<Diagnosed>, Absence>> {
+    ) -> impl FnOnce() -> HashMap<i32, Result<Vec<Problem>, Absence>> {
         let request = OttlaDiagnosisRequest {
             lists_problems: true,
             ..OttlaDiagnosisRequest::default()
@@ -206,7 +205,7 @@ impl Cluster<'_> {
             ));
         }
         move || {
-            let own = self.reader.broker.telemetry().diagnosis();
+            let own = self.reader.broker.telemetry().problems(Purpose::Report);
             let mut lists = HashMap::from([(self.own_id(), Ok(own))]);
             let running = Vec::from_iter(self.running_others().chain([self.own_id()]));
             for (id, pending) in asked {
@@ -225,6 +224,7 @@ impl Cluster<'_> {
             let audience = Audience {
                 sees_applications: self.oversees(),
                 sees_principals: self.may_see_records,
+                sees_all_topics: !self.hides_topics(),
                 may_describe_topic: &|topic| self.shows_topic(topic),
             };
             lists
@@ -239,7 +239,7 @@ impl Cluster<'_> {
     pub(super) fn problems_of_group(&self, id: &str) -> Vec<Problem> {
         let subject = Subject::Group(id.to_owned());
         let all = self.ask_problems()().into_values().flatten().flatten();
-        let mut own = Vec::from_iter(all.map(|it| it.problem).filter(|it| it.subject == subject));
+        let mut own = Vec::from_iter(all.filter(|it| it.subject == subject));
         own.sort_by(|a, b| (&a.text, &a.evidence).cmp(&(&b.text, &b.evidence)));
         own.dedup_by(|a, b| a.text == b.text);
         own
@@ -451,7 +451,7 @@ impl Cluster<'_> {
         groups
     }
 
-    /// The second request: add the curves and ages of these rows. With `lag_in`, the ages are those in that topic.
+    /// The second request: add the curves and ages of these rows, and renew those of groups. With `lag_in`, the ages are those in that topic.
     pub(super) fn add_details(
         &self,
         topics: &mut [TopicRow],
@@ -471,8 +471,7 @@ impl Cluster<'_> {
         let mut detailed: HashMap<_, _> = detailed.map(|it| (it.id.clone(), it)).collect();
         for row in groups {
             if let Some(details) = detailed.remove(&row.id) {
-                (row.behind_ms, row.curve) = (details.behind_ms, details.curve);
-                row.is_behind_partial = details.is_behind_partial;
+                *row = details;
             }
         }
         let parts = reports.by_topic();

@@ -7,7 +7,7 @@ use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use super::cluster::Cluster;
 use crate::client::configs;
 use crate::client::other_listeners::OtherListeners;
-use crate::cluster_health::{DeletionSettings, Racks, compare_listeners};
+use crate::cluster_health::{DeletionSettings, compare_listeners, single_rack};
 use crate::config::{self, Endpoint, dynamic};
 use crate::security::{Operation, Resource};
 use crate::telemetry::problem::Problem;
@@ -24,15 +24,11 @@ impl Cluster<'_> {
         let bound = Vec::from_iter(listeners.map(|it| it.endpoint.clone()));
         let mut problems = compare_listeners(&running, &bound);
 
-        let mut racks = Racks::default();
-        for broker in self.image.cluster.brokers() {
-            if let Some(rack) = &broker.record().rack {
-                racks.add(broker.id().0, rack, broker.has_uncordoned_dirs());
-            }
-        }
-        if racks.are_several() {
-            problems.extend(racks.problem(&self.topics()));
-        }
+        let racks = self.image.cluster.brokers().filter_map(|it| {
+            let rack = it.record().rack.as_deref()?;
+            Some((it.id().0, rack, it.has_uncordoned_dirs()))
+        });
+        problems.extend(single_rack(&Vec::from_iter(racks), || self.topics()));
         problems
     }
 

@@ -5,19 +5,18 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::declared::ottla_status::OffsetStatus;
+use ottla_protocol::declared::ottla_status::{GroupStatus, OffsetStatus};
 use ottla_protocol::ids::Offset;
 
 use super::cluster::Cluster;
 use super::group_progress::{Committed, Place, Progress};
 use super::group_troubles::{self, going_on, has_rebalanced};
+use super::reader::groups::{commits_offsets, summary};
 use super::stuck_group::{self, Answer, Stall};
 use super::unassigned::Unassigned;
 use super::units::to_i64;
-use crate::broker::recent_changes::RecentChanges;
 use crate::broker::stalled_partitions::MAX_STALLS;
 use crate::computation::spawn;
-use crate::coordinator::group::group_type::GroupType;
 use crate::coordinator::group::lag::{GroupLags, sample_shard};
 use crate::coordinator::group::sample::GroupView;
 use crate::telemetry::events::words::{counted, rough_span, shortened};
@@ -32,6 +31,9 @@ const JUST_REBALANCED_MS: i64 = 30_000;
 const CRASH_LOOP: usize = 4;
 /// After a rebalance, a cooperative group may need another one, ms.
 const SETTLING_MS: i64 = 15_000;
+
+/// With this many groups on a broker, lists show them as of the last evaluation. Fewer are cheap to sample anew.
+const MANY_GROUPS: usize = 1000;
 
 /// A topic, a partition, a committed offset, and the client id of its consumer.
 type Question = (String, i32, i64, Option<String>);
@@ -52,6 +54,8 @@ pub(super) struct Evaluation {
     /// The lag of each group for which it is known.
     pub(super) lags: HashMap<Arc<str>, i64>,
     pub(super) has_all_lags: bool,
+    /// The groups of each shard that has answered, if there are [`MANY_GROUPS`].
+    pub(super) rows: HashMap<usize, Vec<GroupStatus>>,
 }
 
 /// A group in one evaluation.
@@ -79,6 +83,7 @@ impl Diagnosis {
         let mut lags = GroupLags::new(broker.leaders());
         let mut groups = Vec::new();
         let mut silent = Vec::new();
+        let mut rows = HashMap::<_, Vec<_>>::new();
         // One shard at a time, so that the other workers stay free for clients.
         for shard in broker
             .groups()
@@ -92,11 +97,14 @@ impl Diagnosis {
                 silent.push(shard);
                 continue;
             };
+            let rows = rows.entry(shard).or_default();
             for view in sample.groups {
                 let events = by_group
                     .get(&*shortened(&view.id))
                     .map_or(&[][..], Vec::as_slice);
-                groups.push(self.sample(cluster, view, events, &mut lags));
+                let group = self.sample(cluster, view, events, &mut lags);
+                rows.push(summary(&group.view, group.offsets.iter().map(|it| it.lag)));
+                groups.push(group);
             }
         }
         groups.sort_unstable_by(|a, b| a.view.id.cmp(&b.view.id));
@@ -123,16 +131,19 @@ impl Diagnosis {
         ));
         self.snapshot = problems.into();
 
-        // A share group commits no offsets. The leaders of its partitions have its progress.
-        groups.retain(|it| GroupType::parse(it.view.protocol) != GroupType::Share);
-        let known = groups
-            .iter()
-            .filter(|it| it.offsets.iter().all(|it| it.lag.is_some()));
-        let lags = HashMap::from_iter(known.map(|it| (Arc::clone(&it.view.id), it.lag())));
+        let all = rows
+            .values()
+            .flatten()
+            .filter(|it| commits_offsets(&it.protocol));
+        let known = all.clone().filter(|it| it.is_lag_complete);
+        let lags = HashMap::from_iter(known.map(|it| (Arc::from(&*it.id), it.lag)));
+        let has_all_lags = silent.is_empty() && lags.len() == all.count();
+        rows.retain(|_, _| groups.len() >= MANY_GROUPS);
         Evaluation {
             snapshot: Arc::clone(&self.snapshot),
-            has_all_lags: silent.is_empty() && lags.len() == groups.len(),
             lags,
+            has_all_lags,
+            rows,
         }
     }
 
@@ -144,7 +155,6 @@ impl Diagnosis {
     ) -> Vec<Problem> {
         let broker = cluster.reader.broker;
         let now = broker.now();
-        let changes = RecentChanges::of(&broker.telemetry().events, now);
         let mut problems = Vec::new();
         for group in groups {
             let Group { view, events, .. } = group;
@@ -160,15 +170,13 @@ impl Diagnosis {
                 .get(&view.id)
                 .and_then(|it| group.judge(it, cluster, lags));
             let is_rebalancing = view.members > 0 && view.state != "Stable";
-            if let Some(mut problem) =
-                group_troubles::problem(&view.id, events, is_rebalancing, of_progress, now.0)
-            {
-                let is_read = |topic: &str| view.offsets.iter().any(|(it, ..)| **it == *topic);
-                problem
-                    .evidence
-                    .extend(changes.evidence(Some(&view.id), is_read));
-                problems.push(problem);
-            }
+            problems.extend(group_troubles::problem(
+                &view.id,
+                events,
+                is_rebalancing,
+                of_progress,
+                now.0,
+            ));
         }
         let settled = groups.iter().filter(|it| {
             it.view.state == "Stable" && !has_rebalanced(it.events, SETTLING_MS, now.0)
@@ -267,13 +275,6 @@ impl Diagnosis {
 }
 
 impl Group<'_> {
-    fn lag(&self) -> i64 {
-        self.offsets
-            .iter()
-            .filter_map(|it| it.lag)
-            .fold(0, i64::saturating_add)
-    }
-
     /// The stalled partitions that a member owns. All count if the members keep coming and going without a commit.
     fn find_stalls(
         &self,
@@ -343,8 +344,9 @@ impl Group<'_> {
         lags: &mut GroupLags<'_>,
     ) -> Option<Problem> {
         let id = &self.view.id;
-        let lag = usize::try_from(self.lag()).unwrap_or(0);
-        let said = |kind, state| {
+        let known = self.offsets.iter().filter_map(|it| it.lag);
+        let lag = usize::try_from(known.fold(0, i64::saturating_add)).unwrap_or(0);
+        let said = |kind, state: &'static str| {
             Problem::of_group(kind, id, state)
                 .with_detail(format!("its lag is {}", counted(lag, "record")))
         };

@@ -17,7 +17,7 @@ use crate::client::{ClientConfig, ClientError, Connection};
 use crate::config::Endpoint;
 use crate::lock::lock;
 use crate::metadata::image::MetadataImage;
-use crate::telemetry::problem::fact::{Diagnosed, Fact};
+use crate::telemetry::problem::fact::Fact;
 use crate::telemetry::problem::{Kind, Problem, Subject, outsider, wire};
 
 /// Number of nodes that are asked in each period. In a larger cluster they take turns, and pass on their copies.
@@ -28,7 +28,7 @@ struct Controllers {
     client: ClientConfig,
     open: Mutex<HashMap<i32, Connection>>,
     /// What each has answered last.
-    problems: Mutex<BTreeMap<i32, Vec<Diagnosed>>>,
+    problems: Mutex<BTreeMap<i32, Vec<Problem>>>,
 }
 
 pub(super) struct EventExchange {
@@ -76,7 +76,7 @@ impl EventExchange {
     }
 
     /// The problems that this broker passes on for the controllers without a running broker.
-    pub(super) fn problems_of_controllers(&self, image: &MetadataImage) -> Vec<Diagnosed> {
+    pub(super) fn problems_of_controllers(&self, image: &MetadataImage) -> Vec<Problem> {
         let all = self
             .controllers
             .iter()
@@ -165,7 +165,7 @@ async fn ask_controller(
 }
 
 /// The problems of controller `id` that a broker passes on.
-async fn problems_of(id: i32, connection: &Connection) -> Vec<Diagnosed> {
+async fn problems_of(id: i32, connection: &Connection) -> Vec<Problem> {
     let request = OttlaDiagnosisRequest {
         lists_problems: true,
         ..OttlaDiagnosisRequest::default()
@@ -175,8 +175,8 @@ async fn problems_of(id: i32, connection: &Connection) -> Vec<Diagnosed> {
         .await
         .unwrap_or_default();
     let all = wire::decode(answer.problems, answer.facts).into_iter();
-    let passed_on = all.filter_map(|Diagnosed { problem, fact }| {
-        let problem = match problem.kind {
+    let passed_on = all.filter_map(|problem| {
+        Some(match problem.kind {
             Kind::CertificateInvalid | Kind::CertificateExpiring | Kind::CertificateNotRenewed => {
                 Problem {
                     subject: Subject::Broker(id),
@@ -187,10 +187,9 @@ async fn problems_of(id: i32, connection: &Connection) -> Vec<Diagnosed> {
             }
             Kind::BrokerFlapping => problem,
             _ if outsider::is_note(&problem) || outsider::is_duplicate(&problem) => problem,
-            _ if matches!(fact, Some(Fact::Refused(_))) => problem,
+            _ if matches!(problem.fact, Some(Fact::Refused(_))) => problem,
             _ => return None,
-        };
-        Some(Diagnosed { problem, fact })
+        })
     });
     passed_on.collect()
 }

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use super::table::ROWS;
 use crate::telemetry::events::words::{counted, rough_span};
 use crate::telemetry::events::{Action, Event};
-use crate::telemetry::problem::streak::ISOLATED_FOR;
-use crate::telemetry::problem::{Kind, Problem, Severity};
+use crate::telemetry::problem::{Kind, Problem, Severity, Text};
 
 /// Older events do not show that something keeps happening, ms.
 pub(super) const RECENT_MS: i64 = 30 * 60_000;
@@ -94,10 +93,7 @@ pub(super) fn problem(
             .extend(recent.take(QUOTED).map(|it| dated(it, now_ms)));
         problem
     });
-    let all = recurring
-        .chain(unfinished)
-        .chain(of_progress)
-        .chain(isolated(group, events, now_ms));
+    let all = recurring.chain(unfinished).chain(of_progress);
     all.min_by_key(|it| it.severity)
 }
 
@@ -144,45 +140,15 @@ fn unfinished_rebalance(group: &str, events: &[&Event], now_ms: i64) -> Option<P
     })
 }
 
-/// The note for the latest event that would be a warning if it recurred. One is enough to stop some consumers for good.
-fn isolated(group: &str, events: &[&Event], now_ms: i64) -> Option<Problem> {
-    let mut recent = events
-        .iter()
-        .take_while(|it| age(it, now_ms) <= ISOLATED_FOR.as_millis() as i64);
-    recent.find_map(|event| {
-        let is = |action: Action| event.action == action.name();
-        let (kind, state) = if is(Action::ConsumerEvicted) || is(Action::ConsumerReturned) {
-            (
-                Kind::GroupPollsSlowly,
-                "has recently lost a member that was still running",
-            )
-        } else if is(Action::OffsetsRewound) {
-            (
-                Kind::ClientLooping,
-                "has recently had a committed offset moved backwards",
-            )
-        } else {
-            return None;
-        };
-        Some(Problem {
-            severity: Severity::Note,
-            evidence: vec![dated(event, now_ms)],
-            ..Problem::of_group(kind, group, state)
-        })
-    })
-}
-
 /// The problem of a group that has missed this many offsets in each topic.
 pub(super) fn missed(group: &str, missed: &BTreeMap<Arc<str>, i64>) -> Option<Problem> {
     let topics = missed.iter().take(ROWS).map(|(topic, offsets)| {
-        format!(
-            "{} of {topic}",
-            counted(usize::try_from(*offsets).unwrap_or(0), "offset")
-        )
+        let offsets = counted(usize::try_from(*offsets).unwrap_or(0), "offset");
+        Text::words(offsets) + " of " + Text::topic(topic)
     });
     (!missed.is_empty()).then(|| {
-        let state = format!("has missed {}", Vec::from_iter(topics).join(", "));
-        Problem::of_group(Kind::GroupMissedRecords, group, &state)
+        let state = "has missed " + Text::list(topics);
+        Problem::of_group(Kind::GroupMissedRecords, group, state)
             .with_detail("retention or DeleteRecords has overtaken its committed offset")
     })
 }
@@ -257,10 +223,9 @@ mod tests {
     }
 
     #[test]
-    fn one_eviction_is_noted_for_five_minutes_and_two_explain_a_stall() {
+    fn two_evictions_explain_a_stall() {
         let events = events_of(&[0, 20].map(|second| (Action::ConsumerEvicted, second)));
-        assert!(said(&events[1..], false, 300).starts_with("note: group g has recently lost"));
-        assert_eq!(said(&events[1..], false, 301), "");
+        assert_eq!(said(&events[1..], false, 30), "");
         assert!(said(&events[1..], true, 30).ends_with("is stuck"));
         assert!(said(&events, true, 30).starts_with("warning: group g keeps removing"));
     }

@@ -8,6 +8,8 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use ottla_protocol::declared::ottla_status::GroupStatus;
+
 use super::held_offsets::HeldOffsets;
 use crate::lock::lock;
 use crate::telemetry::problem::Problem;
@@ -106,6 +108,8 @@ pub(super) struct Samples {
     groups: HashMap<Arc<str>, Series>,
     /// The problems that `diagnosis.rs` has found last.
     pub(super) snapshot: Arc<[Problem]>,
+    /// The groups that it has seen then, by shard. Empty unless they are many.
+    pub(super) group_rows: Arc<HashMap<usize, Vec<GroupStatus>>>,
     pub(super) held: HeldOffsets,
 }
 
@@ -119,6 +123,7 @@ impl History {
             topics: HashMap::new(),
             groups: HashMap::new(),
             snapshot: Arc::default(),
+            group_rows: Arc::default(),
             held: HeldOffsets::default(),
         }))
     }

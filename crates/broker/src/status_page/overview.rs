@@ -18,7 +18,7 @@ use super::reports::Reports;
 use super::topics::{self, TopicRow};
 use super::units::{bytes, count, counted};
 use super::usage::Usage;
-use super::verdict::{self, Line};
+use super::verdict;
 use super::{clients, groups, mirrors, remote_tier};
 use crate::cluster_health::{
     ClusterState, Controllers, Impact, assess, count_quiet, replica_counts,
@@ -26,6 +26,7 @@ use crate::cluster_health::{
 use crate::config::Endpoint;
 use crate::metadata::internal_topic;
 use crate::telemetry::http::html::link;
+use crate::telemetry::problem::Problem;
 
 /// Number of topics, groups and clients that are shown.
 const SHOWN: usize = 10;
@@ -33,7 +34,7 @@ const SHOWN: usize = 10;
 /// Everything that the page shows.
 pub(super) struct Overview {
     impact: Impact,
-    verdict: Vec<Line>,
+    verdict: Vec<Problem>,
     /// How many of its lines are folded away, in words.
     quiet: Option<String>,
     events: Events,
@@ -92,7 +93,7 @@ impl Overview {
         let groups = cluster.groups(&mut reports);
         let cut_off = cluster
             .is_cut_off()
-            .then(|| Line::cut_off(cluster.own_id()));
+            .then(|| verdict::cut_off(cluster.own_id()));
         let events = cluster.events(asked, &|_| true);
         let verdict = verdict::of_cluster(&state, &reports, &groups, cut_off);
 

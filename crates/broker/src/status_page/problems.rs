@@ -7,17 +7,15 @@ use ottla_text::first_of;
 
 use super::cluster::Cluster;
 use super::peers::Pending;
-use super::{Pages, deleted_internal_topic, flapping, removed_listeners};
+use super::{Pages, deleted_internal_topic, flapping};
 use crate::broker::Broker;
 use crate::cluster_health::{Controllers, assess};
 use crate::config::sasl::external_logins::GROUPS_CLAIM;
 use crate::config::{BrokerConfig, schema_validation};
 use crate::lock::lock;
-use crate::metadata::image::MetadataImage;
 use crate::metadata::image::acls::DENY;
 use crate::metadata::{internal_topic, topic_validation};
 use crate::security::authorizer::AclParts;
-use crate::telemetry::events::EventLog;
 use crate::telemetry::problem::mutes::Mutes;
 use crate::telemetry::problem::{Kind, Problem, Problems, Purpose, Severity, Subject, named};
 use crate::telemetry::{Collect, Page};
@@ -60,41 +58,19 @@ impl Collect for Pages {
         found.extend(internal_topic::problems(&cluster.image, broker.config()));
         found.extend(topic_validation::problems(&cluster.image, broker.config()));
         broker.find_failing_clients(&cluster.image, found);
-        of_events(&broker.telemetry().events, &cluster.image, found);
+        let events = &broker.telemetry().events;
+        found.extend(flapping::problems(
+            &events.list(&flapping::is_evidence),
+            found.now.0,
+        ));
+        found.extend(deleted_internal_topic::problem(events, found.now.0));
         let snapshot = Arc::clone(&self.history.lock().snapshot);
-        for problem in snapshot.iter() {
-            found.add_with(problem, |_| {});
-        }
+        snapshot.iter().for_each(|it| found.add_copy(it));
         match found.purpose {
-            Purpose::Report => {
-                for passed_on in self.exchange.problems_of_controllers(&cluster.image) {
-                    found.add_diagnosed(passed_on);
-                }
-            }
+            Purpose::Report => found.extend(self.exchange.problems_of_controllers(&cluster.image)),
             Purpose::Metric => self.last_scrape.add_cluster(&cluster, found),
         }
     }
-}
-
-/// Add what only the recent events show.
-fn of_events(events: &EventLog, image: &MetadataImage, found: &mut Problems) {
-    let now_ms = found.now.0;
-    let events = events.list(&|it| {
-        flapping::is_evidence(it)
-            || deleted_internal_topic::is_evidence(it, now_ms)
-            || removed_listeners::is_evidence(it, now_ms)
-    });
-    found.extend(flapping::problems(&events, now_ms));
-    let mut deletions =
-        (events.iter()).filter(|it| deleted_internal_topic::is_evidence(it, now_ms));
-    found.extend(deletions.next().and_then(deleted_internal_topic::problem));
-    found.extend(removed_listeners::problems(&events, now_ms, &|name| {
-        let mut listeners = image
-            .cluster
-            .brokers()
-            .flat_map(|it| &it.record().end_points);
-        listeners.any(|it| *it.name == *name)
-    }));
 }
 
 /// A broker without the schema registry cannot validate records. That is only a warning until it leads such a topic.

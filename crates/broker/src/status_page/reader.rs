@@ -29,7 +29,7 @@ use crate::partition::topic::Topic;
 use crate::telemetry::disk::Space;
 use crate::telemetry::problem::{Subject, sentence};
 
-mod groups;
+pub(super) mod groups;
 mod members;
 
 /// Maximum size of the rows in the report of a broker of a cluster, bytes.

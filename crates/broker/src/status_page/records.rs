@@ -14,7 +14,7 @@ use ottla_storage::fs::Source;
 
 use super::cluster::Cluster;
 use super::peers::Absence;
-use super::verdict::{self, Line};
+use super::verdict;
 use crate::broker::Broker;
 use crate::client::filter::Filter;
 use crate::client::place::Place;
@@ -78,7 +78,7 @@ pub(super) fn page(cluster: &Cluster<'_>, topic: &Topic, query: &str) -> (Html, 
         Some(Err(reason)) => (html! { p.state role="alert" { (reason) } }, true),
     };
     let page = html! {
-        @if cluster.is_cut_off() { (verdict::list(&[Line::cut_off(cluster.own_id())])) }
+        @if cluster.is_cut_off() { (verdict::list(&[verdict::cut_off(cluster.own_id())])) }
         (view.heading())
         @if is_readable && query.offset.is_empty() { (view.form(topic.partition_count())) }
         (records)

@@ -13,13 +13,14 @@ use super::reports::Reports;
 use super::table::{Listing, ROWS};
 use super::topic::{self, PartitionRow, TopicDetails};
 use super::usage::Usage;
-use super::verdict::{self, Line};
+use super::verdict;
 use super::{action_links, clients, group, groups, missing_ends, records, schema, topics, url};
 use crate::coordinator::group::partition_for;
 use crate::security::{Operation, Resource};
 use crate::telemetry::events::is_of_group;
 use crate::telemetry::http::html::name;
 use crate::telemetry::http::{StatusPage, topic_of_records};
+use crate::telemetry::problem::Problem;
 
 /// Stands for the pages of records. It has a slash, so that no path has it as its section.
 const RECORDS: &str = "topics/records";
@@ -115,10 +116,14 @@ pub(super) fn page(
 }
 
 /// What a page other than the overview lacks, or may have wrong.
-fn caveats(cluster: &Cluster<'_>, reports: &Reports, more: impl IntoIterator<Item = Line>) -> Html {
+fn caveats(
+    cluster: &Cluster<'_>,
+    reports: &Reports,
+    more: impl IntoIterator<Item = Problem>,
+) -> Html {
     let cut_off = cluster
         .is_cut_off()
-        .then(|| Line::cut_off(cluster.own_id()));
+        .then(|| verdict::cut_off(cluster.own_id()));
     let lines = cut_off.into_iter().chain(verdict::of_absences(reports));
     html! { div #caveats data-live { (verdict::list(&lines.chain(more).collect::<Vec<_>>())) } }
 }
@@ -158,7 +163,7 @@ fn topic_page(cluster: &Cluster<'_>, name: &str, listing: &Listing) -> Option<Ht
     (groups.known).sort_by_key(|group| std::cmp::Reverse(group.lag));
     groups.known.truncate(ROWS);
     cluster.add_details(&mut [], &mut groups.known, Some(name));
-    let caveats = caveats(cluster, &reports, Line::of_missing(&groups));
+    let caveats = caveats(cluster, &reports, verdict::missing_groups(&groups));
     let figures = reports.topics(std::slice::from_ref(&topic)).remove(0);
     let row = cluster.row(&topic, &figures);
     let has_configs = cluster.allows(Operation::DescribeConfigs, Resource::Topic(name));
@@ -196,7 +201,7 @@ fn groups_page(cluster: &Cluster<'_>, listing: &Listing) -> Html {
         ..OttlaStatusRequest::default()
     });
     let mut all = cluster.groups(&mut reports);
-    let caveats = caveats(cluster, &reports, Line::of_missing(&all));
+    let caveats = caveats(cluster, &reports, verdict::missing_groups(&all));
     all.known.retain(|group| listing.matches(&group.id));
     // This comes before the rows are sorted, because their order would tell of hidden lag.
     let hides_topics = cluster.hides_topics();
@@ -228,14 +233,14 @@ fn group_page(cluster: &Cluster<'_>, id: &str, listing: &Listing) -> Option<Html
     let mut groups = reports.take_groups(std::slice::from_ref(shard));
     let events = cluster.events(asked, &|it| is_of_group(it, id));
     let mut troubles = Vec::new();
-    // They can name any topic and transaction.
+    // They can name any client and transaction.
     if cluster.oversees() {
-        // The coordinator's list has the evidence, but only for the first groups of each kind.
+        // The coordinator's list has the evidence, but only for the first groups of each kind. Its report may name any topic.
         let listed = cluster.problems_of_group(id);
-        if listed.is_empty() {
-            troubles.extend(Line::of_group(&reports));
+        if listed.is_empty() && !cluster.hides_topics() {
+            troubles.extend(verdict::reported_by_coordinator(&reports));
         }
-        troubles.extend(listed.into_iter().map(Line::of_problem));
+        troubles.extend(listed);
     }
     let content = match groups.known.pop() {
         Some(mut group) => {

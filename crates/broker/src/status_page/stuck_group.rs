@@ -14,7 +14,7 @@ use ottla_protocol::declared::ottla_status::OffsetStatus;
 use super::group_progress::Rhythm;
 use crate::partition::consumer_positions::Fetching;
 use crate::telemetry::events::words::{counted, rough_span};
-use crate::telemetry::problem::{Kind, Problem, Severity, argument, named};
+use crate::telemetry::problem::{Kind, Problem, Severity, Text, argument, named};
 
 /// How long a group may go without a commit if its fetches do not show that it is stuck.
 const PATIENCE: Duration = Duration::from_mins(30);
@@ -103,24 +103,10 @@ impl Stall {
     }
 
     fn last_fetch(&self) -> Option<String> {
-        let StalledConsumer {
-            broker,
-            offset,
-            behavior,
-            idle_ms,
-            ..
-        } = self.answer.consumer.as_ref()?;
-        Some(match self.fetching()? {
-            _ if *behavior == FETCHES_NEVER => {
-                format!("it has not fetched the partition from its leader, broker {broker}")
-            }
-            Fetching::Advancing => format!("it has fetched up to offset {offset}"),
-            Fetching::Repeating => format!("it keeps returning to offset {offset}"),
-            Fetching::Stopped => format!(
-                "its last fetch of the partition was {} ago, from offset {offset}",
-                rough_span(*idle_ms)
-            ),
-        })
+        let last = self.answer.consumer.as_ref()?;
+        let ago = rough_span(last.idle_ms);
+        (self.fetching().is_some() && last.behavior != FETCHES_NEVER)
+            .then(|| format!("its last fetch was {ago} ago, at offset {}", last.offset))
     }
 
     /// Skipping a record loses it, so that is offered only if the consumer keeps getting an intact one.
@@ -162,18 +148,21 @@ pub(super) fn problem(group: &str, stalls: &[Stall], rhythm: Rhythm) -> Option<P
     stuck.sort_by_key(|(obstacle, it)| (*obstacle, it.fetching() != Some(Fetching::Repeating)));
     let &(obstacle, stall) = stuck.first()?;
     let at = &stall.at;
-    let mut place = format!("offset {} of {}-{}", at.committed, at.topic, at.partition);
+    let mut place = Text::words(format_args!(" at offset {} of ", at.committed))
+        + Text::topic(&at.topic)
+        + "-"
+        + Text::words(at.partition);
     if let more @ 1.. = stuck.len() - 1 {
-        place += &format!(", and in {}", counted(more, "other partition"));
+        place = place + ", and in " + Text::words(counted(more, "other partition"));
     }
-    let said = |state: &str| Problem {
+    let said = |state: &'static str| Problem {
         evidence: Vec::from_iter(stall.last_fetch()),
         offsets: stuck
             .iter()
             .take(OFFSETS)
             .map(|(_, it)| it.at.clone())
             .collect(),
-        ..Problem::of_group(Kind::GroupStuck, group, &format!("{state} at {place}"))
+        ..Problem::of_group(Kind::GroupStuck, group, state + place.clone())
             .with_detail(stall.consumer_in_words())
     };
     Some(match obstacle {
@@ -194,37 +183,27 @@ pub(super) fn problem(group: &str, stalls: &[Stall], rhythm: Rhythm) -> Option<P
 
 fn with_transaction(problem: Problem, answer: &Answer) -> Option<Problem> {
     let producer = answer.led.as_ref()?.producer_id;
-    let Some(OpenTransaction {
-        id,
-        client,
-        open_ms,
-        timeout_ms,
-        ..
-    }) = &answer.transaction
-    else {
+    let Some(open) = &answer.transaction else {
         let detail =
             format!("producer id {producer} has begun it, and no coordinator has named it");
-        return Some(
-            problem
-                .with_detail(detail)
-                .with_advice("Look for it with `ottla transaction list --hanging`."),
-        );
+        let advice = "Look for it with `ottla transaction list --hanging`.";
+        return Some(problem.with_detail(detail).with_advice(advice));
     };
-    let client = if client.is_empty() {
+    let client = if open.client.is_empty() {
         String::new()
     } else {
-        format!("{client}, ")
+        format!("{}, ", open.client)
     };
     let detail = format!(
         "transaction {} ({client}producer id {producer}) has been open for {}",
-        named(id),
-        rough_span(*open_ms)
+        named(&open.id),
+        rough_span(open.open_ms)
     );
     let advice = format!(
         "Look at its producer. If that is gone and you cannot wait for the timeout of {}, discard its records with \
          `ottla transaction abort {}`.",
-        rough_span((*timeout_ms).into()),
-        argument(id, "ID")
+        rough_span(open.timeout_ms.into()),
+        argument(&open.id, "ID")
     );
     Some(problem.with_detail(detail).with_advice(advice))
 }

@@ -5,13 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
-use ottla_protocol::messages::describe_groups_response::DescribedGroup;
+use ottla_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 
 use crate::cluster_health::listed;
 use crate::coordinator::group::consumer_protocol::{
     PROTOCOL_TYPE, decode_assignment, subscribed_topics,
 };
-use crate::telemetry::problem::{Kind, Problem, Severity, named};
+use crate::telemetry::problem::{Kind, Problem, Severity, Text, named};
 
 /// Clients refresh their metadata every five minutes by default. Until then, new partitions are only a note.
 const REFRESHED_AFTER: Duration = Duration::from_secs(360);
@@ -63,7 +63,8 @@ fn of_group(group: &DescribedGroup, partitions: &dyn Fn(&str) -> usize) -> Optio
     {
         return None;
     }
-    let problem = |state: &str| Problem::of_group(Kind::GroupUnassigned, &group.group_id, state);
+    let problem = |state: Text| Problem::of_group(Kind::GroupUnassigned, &group.group_id, state);
+    let client = |it: &DescribedGroupMember| "client " + Text::name(&it.client_id);
     // Each topic with one of its subscribers.
     let mut subscribed = BTreeMap::new();
     let mut assigned = HashMap::<_, HashMap<_, _>>::new();
@@ -72,41 +73,40 @@ fn of_group(group: &DescribedGroup, partitions: &dyn Fn(&str) -> usize) -> Optio
         // Some clients send no bytes for an empty assignment.
         if !member.member_assignment.is_empty() {
             let Some((assignment, _)) = decode_assignment(&member.member_assignment) else {
-                let state = format!(
-                    "has a malformed assignment for client {}",
-                    named(&member.client_id)
-                );
+                let state = "has a malformed assignment for " + client(member);
                 return Some(
-                    problem(&state)
+                    problem(state)
                         .with_advice(MALFORMED)
                         .with_severity(Severity::Note),
                 );
             };
             for (topic, indexes) in assignment {
                 if !indexes.is_empty() && !topics.contains(&*topic) {
-                    let state = format!(
-                        "has assigned partitions of topic {} to client {}, which does not subscribe to it",
-                        named(&topic),
-                        named(&member.client_id)
-                    );
+                    let state = "has assigned partitions of topic "
+                        + Text::topic(&topic)
+                        + " to "
+                        + client(member)
+                        + ", which does not subscribe to it";
                     let advice = if member.group_instance_id.is_some() {
                         STATIC_MEMBER
                     } else {
                         DIFFERENT_SUBSCRIPTIONS
                     };
-                    return Some(problem(&state).with_advice(advice));
+                    return Some(problem(state).with_advice(advice));
                 }
                 let owners = assigned.entry(topic.clone()).or_default();
                 for index in indexes {
                     let other = owners.insert(index, member);
                     if let Some(other) = other.filter(|it| it.member_id != member.member_id) {
-                        let state = format!(
-                            "has assigned partition {index} of topic {} to both client {} and client {}",
-                            named(&topic),
-                            named(&other.client_id),
-                            named(&member.client_id)
-                        );
-                        return Some(problem(&state).with_advice(ASSIGNED_TWICE));
+                        let state = "has assigned partition "
+                            + Text::words(index)
+                            + " of topic "
+                            + Text::topic(&topic)
+                            + " to both "
+                            + client(other)
+                            + " and "
+                            + client(member);
+                        return Some(problem(state).with_advice(ASSIGNED_TWICE));
                     }
                 }
             }
@@ -125,12 +125,12 @@ fn of_group(group: &DescribedGroup, partitions: &dyn Fn(&str) -> usize) -> Optio
         } else {
             "Restart a consumer, and check that all members have the same subscription and ACLs."
         };
-        let state = format!(
-            "has no consumer for partitions {} of topic {topic}",
-            listed(&missing)
-        );
+        let state = "has no consumer for partitions "
+            + Text::words(listed(&missing))
+            + " of topic "
+            + Text::topic(topic);
         let detail = format!("client {} subscribes to it", named(&member.client_id));
-        (!missing.is_empty()).then(|| problem(&state).with_detail(detail).with_advice(advice))
+        (!missing.is_empty()).then(|| problem(state).with_detail(detail).with_advice(advice))
     })
 }
 
@@ -138,7 +138,6 @@ fn of_group(group: &DescribedGroup, partitions: &dyn Fn(&str) -> usize) -> Optio
 mod tests {
 
     use ottla_protocol::kafka_protocol::protocol::StrBytes;
-    use ottla_protocol::messages::describe_groups_response::DescribedGroupMember;
 
     use super::*;
     use crate::coordinator::group::consumer_protocol::encode_assignment;

@@ -1,11 +1,12 @@
 //! The lines at the top of a page. The overview says whether clients are affected, and has the causes of `cluster_health`
 //! as `ottla cluster status` has them. Other pages only say what they lack. No I/O.
 
+use ottla_text::first_of;
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use maud::{Html, html};
-use ottla_protocol::declared::ottla_status::{GroupStatus, OffsetStatus};
+use ottla_protocol::declared::ottla_status::GroupStatus;
 
 use super::layout::{group_link, offset_url};
 use super::peers::Absence;
@@ -15,105 +16,60 @@ use crate::cluster_health::{
     Cause, ClusterState, Controllers, Impact, Severity, Standing, explain, listed,
 };
 use crate::coordinator::group::group_type::GroupType;
-use crate::telemetry::http::html::link;
-use crate::telemetry::problem::fact::Diagnosed;
-use crate::telemetry::problem::{Kind, Problem, Subject, sentence};
+use crate::telemetry::problem::{Kind, Problem, Subject, named, sentence};
 
 /// Number of groups or records that are named in a line.
 const NAMED: usize = 5;
 /// Number of details under a line.
 const DETAILS: usize = 100;
 
-/// Something to look at.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) struct Line {
-    kind: Kind,
-    subject: Subject,
-    severity: Severity,
-    /// Whether clients are affected or data is in danger.
-    is_urgent: bool,
-    /// What is wrong.
-    what: String,
-    /// The groups that follow these words.
-    groups: Vec<String>,
-    /// What to do.
-    advice: String,
-    /// The committed offsets it is about.
-    records: Vec<OffsetStatus>,
-    details: Vec<String>,
+/// A line about something that the page lacks.
+fn unknown(text: String, advice: &str) -> Problem {
+    Problem::new(Kind::Unchecked, Subject::Node, text).with_advice(advice)
 }
 
-impl Line {
-    /// A line about something that the page lacks.
-    fn unknown(what: String, advice: &str) -> Self {
-        Self {
-            what,
-            ..Self::of_problem(Problem::new(Kind::Unchecked, Subject::Node, "").with_advice(advice))
-        }
+fn with_consequences(cause: Cause) -> Problem {
+    let mut problem = cause.problem;
+    if !cause.effect.is_empty() {
+        problem
+            .evidence
+            .push(format!("Consequences: {}.", cause.effect));
     }
+    let consequences = cause.consequences.iter().map(|it| sentence(it));
+    problem.evidence.extend(consequences);
+    problem
+}
 
-    pub(super) fn of_problem(problem: Problem) -> Self {
-        Self {
-            what: sentence(&problem.line()),
-            kind: problem.kind,
-            subject: problem.subject,
-            severity: problem.severity,
-            is_urgent: problem.is_urgent,
-            groups: Vec::new(),
-            advice: problem.advice,
-            records: problem.offsets,
-            details: problem.evidence,
-        }
-    }
+/// The line of a node that may have missed changes of the metadata.
+pub(super) fn cut_off(node: i32) -> Problem {
+    let text = format!("node {node} has no contact with an active controller");
+    let advice = "What it shows of brokers, topics and leaders may be out of date.";
+    unknown(text, advice)
+}
 
-    fn of(cause: Cause) -> Self {
-        let mut line = Self::of_problem(cause.problem);
-        if !cause.effect.is_empty() {
-            line.details
-                .push(format!("Consequences: {}.", cause.effect));
-        }
-        line.details
-            .extend(cause.consequences.iter().map(|it| sentence(it)));
-        line
-    }
+/// The problem that a coordinator has reported with the one group that it was asked for.
+pub(super) fn reported_by_coordinator(reports: &Reports) -> Option<Problem> {
+    let sent = reports.nodes().find_map(|(_, it)| it.problems.first())?;
+    Some(Problem::new(Kind::Other, Subject::Node, &sent.what).with_advice(&sent.advice))
+}
 
-    /// The line of a node that may have missed changes of the metadata.
-    pub(super) fn cut_off(node: i32) -> Self {
-        let what = format!("Node {node} has no contact with an active controller.");
-        let advice = "What it shows of brokers, topics and leaders may be out of date.";
-        Self::unknown(what, advice)
-    }
+/// The line for groups whose coordinators have told nothing, if there are any.
+pub(super) fn missing_groups(groups: &Groups) -> Option<Problem> {
+    let shards = listed(&groups.missing_shards);
+    let advice =
+        format!("No coordinator answers for the partitions {shards} of __consumer_offsets.");
+    (!shards.is_empty()).then(|| unknown("some consumer groups are unknown".to_owned(), &advice))
+}
 
-    /// The problem that a coordinator has reported with the one group that it was asked for.
-    pub(super) fn of_group(reports: &Reports) -> Option<Self> {
-        let problem = reports
-            .nodes()
-            .find_map(|(_, node)| node.problems.first())?;
-        let line = Problem::new(Kind::Other, Subject::Node, &problem.what);
-        Some(Self::of_problem(line.with_advice(&problem.advice)))
-    }
-
-    /// The line for groups whose coordinators have told nothing, if there are any.
-    pub(super) fn of_missing(groups: &Groups) -> Option<Self> {
-        let shards = listed(&groups.missing_shards);
-        let advice =
-            format!("No coordinator answers for the partitions {shards} of __consumer_offsets.");
-        let what = "Some consumer groups are unknown.".to_owned();
-        (!shards.is_empty()).then(|| Self::unknown(what, &advice))
-    }
-
-    /// The line for the groups whose lag is unknown, if there are any.
-    fn of_unknown_lags(groups: &[GroupStatus]) -> Option<Self> {
-        // The coordinator never knows the lag of a share group.
-        let unknown = groups
-            .iter()
-            .filter(|it| !it.is_lag_complete && GroupType::parse(&it.protocol) != GroupType::Share);
-        let groups: Vec<_> = unknown.map(|group| group.id.clone()).collect();
-        let what =
-            counted(groups.len() as u64, "group has", "groups have") + " a lag that is unknown:";
-        let line = Self::unknown(what, "The leader of a partition has not told it yet.");
-        (!groups.is_empty()).then_some(Self { groups, ..line })
-    }
+/// The line for the groups whose lag is unknown, if there are any.
+fn unknown_lags(groups: &[GroupStatus]) -> Option<Problem> {
+    // The coordinator never knows the lag of a share group.
+    let has_lag = |it: &&GroupStatus| GroupType::parse(&it.protocol) != GroupType::Share;
+    let groups = groups.iter().filter(|it| !it.is_lag_complete);
+    let names = Vec::from_iter(groups.filter(has_lag).map(|it| named(&it.id)));
+    let text = counted(names.len() as u64, "group has", "groups have") + " a lag that is unknown";
+    let line = unknown(text, "The leader of a partition has not told it yet.");
+    (!names.is_empty()).then(|| line.with_detail(first_of(&names, NAMED)))
 }
 
 /// Add to `cluster`, which is what the metadata says, what the brokers have told. Returns the brokers that have sent a report,
@@ -121,10 +77,10 @@ impl Line {
 pub(super) fn add_reports(
     cluster: &mut ClusterState,
     reports: &Reports,
-    mut lists: HashMap<i32, Result<Vec<Diagnosed>, Absence>>,
+    mut lists: HashMap<i32, Result<Vec<Problem>, Absence>>,
 ) -> Vec<i32> {
     let mut unlisted = Vec::new();
-    let mut problems = lists.values().flatten().flatten().map(|it| &it.problem);
+    let mut problems = lists.values().flatten().flatten();
     // Without a token, this node cannot ask brokers that are well.
     let lacks_token =
         problems.any(|it| it.kind == Kind::TokenNotRenewed && it.severity == Severity::Problem);
@@ -150,7 +106,7 @@ pub(super) fn add_reports(
             continue;
         };
         match lists.remove(&id) {
-            Some(Ok(problems)) => broker.add_problems(problems),
+            Some(Ok(problems)) => broker.problems.extend(problems),
             Some(Err(why)) => {
                 unlisted.push(id);
                 (cluster.unchecked).push(format!("the problems of broker {id}: {}", why.reason()));
@@ -194,27 +150,18 @@ pub(super) fn of_cluster(
     cluster: &ClusterState,
     reports: &Reports,
     groups: &Groups,
-    cut_off: Option<Line>,
-) -> Vec<Line> {
+    cut_off: Option<Problem>,
+) -> Vec<Problem> {
     let causes = explain(cluster);
     let outage = causes.iter().position(|cause| cause.is_outage);
-    let mut lines: Vec<_> = causes.into_iter().map(Line::of).collect();
-    let is_alone =
-        reports.nodes().count() == 1 && reports.absences().any(|(_, why)| *why == Absence::Late);
-    if let Some(at) = outage.filter(|_| is_alone && cut_off.is_some()) {
-        lines[at].what += " Or only this node is cut off: compare the page of another.";
-    }
-    let unknown_lags = Line::of_unknown_lags(&groups.known);
-    let gaps = [cut_off, unknown_lags, Line::of_missing(groups)];
-    for gap in gaps.into_iter().flatten() {
-        match outage {
-            Some(at) => {
-                lines[at]
-                    .details
-                    .push(format!("{} {}", gap.what.replace(':', "."), gap.advice))
-            }
-            None => lines.push(gap),
-        }
+    let mut lines = Vec::from_iter(causes.into_iter().map(with_consequences));
+    let gaps = [cut_off, unknown_lags(&groups.known), missing_groups(groups)];
+    let gaps = gaps.into_iter().flatten();
+    match outage {
+        Some(at) => lines[at]
+            .evidence
+            .extend(gaps.map(|it| format!("{} {}", sentence(&it.line()), it.advice))),
+        None => lines.extend(gaps),
     }
     lines.extend(of_cut(reports));
     lines.sort_by_key(|line| (!line.is_urgent, line.severity));
@@ -222,23 +169,23 @@ pub(super) fn of_cluster(
 }
 
 /// The lines of another page: the brokers that are missing from it.
-pub(super) fn of_absences(reports: &Reports) -> Vec<Line> {
+pub(super) fn of_absences(reports: &Reports) -> Vec<Problem> {
     let absences = reports.absences().map(|(id, why)| {
         let what = format!("Broker {id} is missing from this page: {}.", why.reason());
-        Line::unknown(what, "")
+        unknown(what, "")
     });
     absences.chain(of_cut(reports)).collect()
 }
 
-fn of_cut(reports: &Reports) -> impl Iterator<Item = Line> {
+fn of_cut(reports: &Reports) -> impl Iterator<Item = Problem> {
     reports.cut().map(|id| {
         let what = format!("Broker {id} has more rows than fit into its report.");
-        Line::unknown(what, "Some are missing here.")
+        unknown(what, "Some are missing here.")
     })
 }
 
 /// The verdict of the overview. `quiet` counts the lines that are folded away.
-pub(super) fn summary(impact: &Impact, lines: &[Line], quiet: Option<&str>) -> Html {
+pub(super) fn summary(impact: &Impact, lines: &[Problem], quiet: Option<&str>) -> Html {
     let (folded, shown): (Vec<_>, Vec<_>) =
         lines.iter().cloned().partition(|it| it.severity.is_quiet());
     html! {
@@ -254,18 +201,17 @@ pub(super) fn summary(impact: &Impact, lines: &[Line], quiet: Option<&str>) -> H
 }
 
 /// The lines, if there are any.
-pub(super) fn list(lines: &[Line]) -> Html {
+pub(super) fn list(lines: &[Problem]) -> Html {
     html! { @if !lines.is_empty() { ul.state { @for line in lines { (item(line)) } } } }
 }
 
-fn item(line: &Line) -> Html {
+fn item(line: &Problem) -> Html {
     html! {
         li class=[line.is_urgent.then_some("bad")] {
             @if line.severity == Severity::Muted { "Muted: " }
-            strong data-kind=(line.kind.name()) { (with_commands(&line.what)) } " "
-            @if !line.groups.is_empty() { (groups(&line.groups)) ". " }
+            strong data-kind=(line.kind.name()) { (with_commands(&sentence(&line.line()))) } " "
             (with_commands(&line.advice))
-            @if !line.details.is_empty() || matches!(line.subject, Subject::Group(_)) { (details(line)) }
+            @if !line.evidence.is_empty() || matches!(line.subject, Subject::Group(_)) { (details(line)) }
         }
     }
 }
@@ -279,28 +225,16 @@ pub(super) fn with_commands(text: &str) -> Html {
     }
 }
 
-fn groups(groups: &[String]) -> Html {
-    html! {
-        @for (index, group) in groups.iter().take(NAMED).enumerate() {
-            @if index > 0 { ", " }
-            (group_link(group))
-        }
-        @if groups.len() > NAMED {
-            " and " a href=(link("/groups").with("sort", "lag")) { (count((groups.len() - NAMED) as u64)) " more" }
-        }
-    }
-}
-
-fn details(line: &Line) -> Html {
+fn details(line: &Problem) -> Html {
     // By this id, the script keeps them open while the figures in the line change.
     let mut id = DefaultHasher::new();
     (line.kind.name(), line.subject.parts(), &line.advice).hash(&mut id);
-    let more = line.details.len().saturating_sub(DETAILS);
+    let more = line.evidence.len().saturating_sub(DETAILS);
     html! {
         details id={ "line-" (id.finish()) } {
             summary { "Details" }
             @if let Subject::Group(id) = &line.subject { div { "Group: " (group_link(id)) } }
-            @for offset in line.records.iter().take(NAMED) {
+            @for offset in line.offsets.iter().take(NAMED) {
                 div {
                     // A client that commits automatically has committed the record that it is processing.
                     a href=(offset_url(offset, (offset.committed - 1).max(0))) {
@@ -309,7 +243,7 @@ fn details(line: &Line) -> Html {
                     ": " (counted(offset.lag.unsigned_abs(), "record waits", "records wait")) "."
                 }
             }
-            @for detail in line.details.iter().take(DETAILS) { p { (with_commands(detail)) } }
+            @for detail in line.evidence.iter().take(DETAILS) { p { (with_commands(detail)) } }
             @if more > 0 { p { "And " (count(more as u64)) " more." } }
         }
     }
@@ -352,10 +286,9 @@ mod tests {
         );
         let lines = of_cluster(&cluster, &reports, groups, None);
         let html = summary(&cluster.impact(), &lines, None).into_string();
-        let text = |line: &Line| format!("{} {}", line.what, line.groups.join(" "));
         let texts = lines
             .iter()
-            .map(|it| text(it).trim().replace('\u{a0}', " "));
+            .map(|it| sentence(&it.line()).replace('\u{a0}', " "));
         (texts.collect(), html.contains("Everything works"))
     }
 
@@ -393,7 +326,7 @@ mod tests {
         assert_eq!(
             verdict(report_of(NodeStatus::default()), Vec::new(), &groups).0,
             [
-                "1 group has a lag that is unknown: far",
+                "1 group has a lag that is unknown: far.",
                 "Some consumer groups are unknown.",
             ]
         );

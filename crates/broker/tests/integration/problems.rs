@@ -205,12 +205,16 @@ async fn a_muted_warning_is_only_counted_until_it_is_unmuted() {
             .add(Arc::new(Planted(Mutex::new(Some(problem)))));
     }
     assert_eq!(node.ottla("cluster mute disk_full --for 1h").await.0, 2);
-    assert_eq!(
-        node.ottla("cluster mute group_stuck etl-* --for 1h")
-            .await
-            .0,
-        0
-    );
+    for (subject, is_unmatched) in [("etl-*", false), ("etl", true)] {
+        let (code, text) = node
+            .ottla(&format!("cluster mute group_stuck {subject} --for 1h"))
+            .await;
+        assert_eq!(
+            (code, text.contains("no entry")),
+            (0, is_unmatched),
+            "{text}"
+        );
+    }
     let short = node.ottla("cluster status").await.1;
     assert!(
         short.contains("billing") && short.contains("1 muted finding") && !short.contains("etl-1"),

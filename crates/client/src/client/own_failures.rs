@@ -218,7 +218,7 @@ mod tests {
 
     fn lines(log: &FailureLog) -> Vec<String> {
         let lasting = log.failures.lasting(log.clock.monotonic());
-        lasting.iter().map(|it| it.problem.line()).collect()
+        lasting.iter().map(|it| it.line()).collect()
     }
 
     fn endpoint() -> Endpoint {

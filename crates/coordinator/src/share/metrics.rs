@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::counters::MAX_SERIES;
 use super::share_partition_manager::SharePartitionManager;
 use crate::coordinator::share::message::SharePartitionKey;
-use crate::telemetry::problem::{Kind, Problem, Problems, Subject, named};
+use crate::telemetry::problem::{Kind, Problem, Problems, Subject, Text};
 use crate::telemetry::{Collect, Name, Page};
 
 /// How long a group is listed after it has dropped records.
@@ -19,15 +19,14 @@ impl SharePartitionManager {
         let Some(topic) = image.topics.get(key.topic_id) else {
             return;
         };
-        let text = format!(
-            "share group {} has dropped records of topic {}",
-            named(&key.group),
-            topic.name()
-        );
+        let text = "share group "
+            + Text::name(&key.group)
+            + " has dropped records of topic "
+            + Text::topic(topic.name());
         let detail = "its consumers released them, or let their locks time out, until share.delivery.count.limit was reached";
         let advice = "Look at the consumers' logs for why they do not accept them. If processing is slow, raise \
             share.record.lock.duration.ms of the group. To keep such records, set errors.deadletterqueue.topic.name.";
-        let problem = Problem::new(
+        let problem = Problem::from_text(
             Kind::GroupMissedRecords,
             Subject::Group(key.group.to_string()),
             text,

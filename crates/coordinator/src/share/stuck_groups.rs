@@ -9,7 +9,7 @@ use ottla_text::first_of;
 use super::share_partition_handle::SharePartitionHandle;
 use super::share_partition_manager::SharePartitionManager;
 use crate::telemetry::events::words::counted;
-use crate::telemetry::problem::{Kind, Problem, Subject, named};
+use crate::telemetry::problem::{Kind, Problem, Subject, Text};
 
 /// A group is stuck if none of its members has asked for the records of a partition for this long.
 const STUCK_AFTER: Duration = Duration::from_secs(70);
@@ -36,13 +36,12 @@ impl SharePartitionManager {
             .iter()
             .filter(|it| wanted.contains(&(it.key.topic_id, it.key.partition)));
         let backlogs = Vec::from_iter(idle.filter_map(|it| self.backlog(it)));
-        let text = format!(
-            "share group {} has not fetched from some partitions for over a minute",
-            named(group)
-        );
+        let text = "share group "
+            + Text::name(group)
+            + " has not fetched from some partitions for over a minute";
         let advice = "The consumers of these partitions are connected, but do not poll. Look at their logs for a handler \
             that hangs or a thread that has died. `ottla group describe` shows their client ids and the lag.";
-        let problem = Problem::new(Kind::GroupStuck, Subject::Group(group.to_string()), text);
+        let problem = Problem::from_text(Kind::GroupStuck, Subject::Group(group.to_string()), text);
         (!backlogs.is_empty()).then(|| Problem {
             evidence: vec![first_of(&backlogs, NAMED)],
             ..problem.with_advice(advice)

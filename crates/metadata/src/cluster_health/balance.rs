@@ -10,9 +10,12 @@ use crate::telemetry::problem::{Kind, Subject};
 /// With fewer partitions, an imbalance hardly matters.
 const MIN_PARTITIONS: usize = 20;
 
-/// The note, unless brokers are down, or partitions are being moved already.
+/// The note, unless brokers are down, topics are hidden, or partitions are being moved already.
 pub(super) fn of_imbalance(cluster: &ClusterState) -> Option<Finding> {
-    if cluster.moving > 0 || cluster.brokers.iter().any(|it| it.is_absent()) {
+    if cluster.moving > 0
+        || cluster.may_lack_topics
+        || cluster.brokers.iter().any(|it| it.is_absent())
+    {
         return None;
     }
     let topics = cluster.topics.iter().filter(|it| !is_internal(&it.name));

@@ -183,7 +183,6 @@ fn folded(kind: Kind, mut alike: Vec<Finding>) -> Cause {
         problem,
         brokers: Vec::from_iter(brokers),
         about: About::Other,
-        is_invalid_between_nodes: false,
     };
     Cause::new(head, alike)
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use ottla_protocol::messages::describe_quorum_response::PartitionData as Log;
 use ottla_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 
 use crate::metadata::topic_name::CLUSTER_METADATA;
@@ -54,8 +55,7 @@ impl Controllers {
     }
 
     pub fn of(response: &DescribeQuorumResponse) -> Self {
-        let mut logs = response.topics.iter().flat_map(|topic| &topic.partitions);
-        let Some(log) = logs.find(|log| log.error_code == 0 && log.leader_id.0 >= 0) else {
+        let Some(log) = led_log(response) else {
             return Self::Inactive(None);
         };
         // The leader's own entry has its clock, so that ours does not matter.
@@ -84,14 +84,8 @@ impl Controllers {
         before: &DescribeQuorumResponse,
         after: &DescribeQuorumResponse,
     ) -> Vec<i32> {
-        let [before, after] = [before, after].map(|response| {
-            let mut logs = response.topics.iter().flat_map(|topic| &topic.partitions);
-            logs.find(|log| log.error_code == 0 && log.leader_id.0 >= 0)
-        });
-        let Some((before, after)) = before
-            .zip(after)
-            .filter(|(a, b)| a.leader_id == b.leader_id)
-        else {
+        let logs = led_log(before).zip(led_log(after));
+        let Some((before, after)) = logs.filter(|(a, b)| a.leader_id == b.leader_id) else {
             return Vec::new();
         };
         let leader = (before.current_voters.iter()).find(|it| it.replica_id == before.leader_id);
@@ -104,6 +98,11 @@ impl Controllers {
         let heard = nodes.filter(|it| it.last_caught_up_timestamp > since);
         heard.map(|it| it.replica_id.0).collect()
     }
+}
+
+fn led_log(response: &DescribeQuorumResponse) -> Option<&Log> {
+    let mut logs = response.topics.iter().flat_map(|topic| &topic.partitions);
+    logs.find(|log| log.error_code == 0 && log.leader_id.0 >= 0)
 }
 
 impl Voter {

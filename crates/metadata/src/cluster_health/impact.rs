@@ -71,13 +71,12 @@ impl ClusterState {
                 ));
             }
         }
-        let troubled = self.brokers.iter().filter(|it| it.is_troubled());
-        let troubled: Vec<_> = troubled.map(|it| format!("broker {}", it.id)).collect();
-        let misdirected = self
-            .brokers
-            .iter()
-            .filter(|it| matches!(it.standing, Standing::Misdirected(_)));
-        let misdirected: Vec<_> = misdirected.map(|it| format!("broker {}", it.id)).collect();
+        let brokers = |is_wanted: fn(&BrokerState) -> bool| {
+            let wanted = self.brokers.iter().filter(|it| is_wanted(it));
+            Vec::from_iter(wanted.map(|it| format!("broker {}", it.id)))
+        };
+        let troubled = brokers(BrokerState::is_troubled);
+        let misdirected = brokers(|it| matches!(it.standing, Standing::Misdirected(_)));
         let problems = self.brokers.iter().flat_map(|it| &it.problems);
         let listeners = BTreeSet::from_iter(problems.filter_map(broken_listener).map(named));
         let mut disconnected = self.brokers_that_refuse_each_other();

@@ -22,7 +22,6 @@ pub(super) fn merged(all: &[(i32, &Problem)], refused: &Refused) -> Finding {
         problem,
         brokers: Vec::from_iter(brokers),
         about: About::Refusal(refused.nodes.iter().copied().collect()),
-        is_invalid_between_nodes: false,
     }
 }
 
@@ -88,7 +87,10 @@ pub(super) fn cause(findings: &mut Vec<Finding>) -> Option<Cause> {
 
 /// Takes the findings about invalid certificates between nodes or missing tokens, and all that follows from them.
 pub(super) fn invalid_credentials(findings: &mut Vec<Finding>) -> Option<Cause> {
-    let is_invalid = |it: &mut Finding| it.is_invalid_between_nodes;
+    let is_invalid = |Finding { problem, .. }: &mut Finding| {
+        problem.fact == Some(Fact::InvalidCertificate)
+            || (problem.kind == Kind::TokenNotRenewed && problem.severity == Severity::Problem)
+    };
     let invalid: Vec<_> = findings.extract_if(.., is_invalid).collect();
     let mut head = invalid.first()?.clone();
     let mut owners = BTreeSet::new();
@@ -182,9 +184,9 @@ impl ClusterState {
     pub(super) fn brokers_that_refuse_each_other(&self) -> BTreeSet<i32> {
         let partitions = || self.topics.iter().flat_map(|topic| &topic.partitions);
         let is_needed = |id: &i32| partitions().any(|it| it.in_sync.contains(id));
-        let facts = self.brokers.iter().flat_map(|broker| &broker.facts);
-        let proven = facts.filter(|(problem, _)| problem.severity == Severity::Problem);
-        let links = proven.filter_map(|(_, fact)| match fact {
+        let problems = self.brokers.iter().flat_map(|broker| &broker.problems);
+        let proven = problems.filter(|it| it.severity == Severity::Problem);
+        let links = proven.filter_map(|it| match it.fact.as_ref()? {
             Fact::Refused(link) if link.is_to_broker => Some(link),
             _ => None,
         });
@@ -197,7 +199,6 @@ impl ClusterState {
 mod tests {
     use super::super::{BrokerState, Controllers, PartitionState, Standing, TopicState, explain};
     use super::*;
-    use crate::telemetry::problem::fact::Diagnosed;
     use crate::telemetry::problem::node_refusals::{Link, Node, Obstacle};
     use crate::telemetry::problem::outsider;
 
@@ -236,7 +237,9 @@ mod tests {
             is_outgoing: reporter == 3,
         };
         let diagnosed = link.diagnosed(Obstacle::Login, &format!("says {reporter}"));
-        cluster.brokers[reporter as usize - 1].add_problems([diagnosed]);
+        cluster.brokers[reporter as usize - 1]
+            .problems
+            .push(diagnosed);
     }
 
     #[test]
@@ -296,17 +299,13 @@ mod tests {
             let mut state = cluster(&[1, 2, 3]);
             state.controllers = Controllers::Inactive(None);
             let subject = Subject::Listener("L".to_owned());
-            let mut expired = Diagnosed::from(Problem::new(
-                Kind::CertificateInvalid,
-                subject,
-                "it has expired",
-            ));
+            let mut expired = Problem::new(Kind::CertificateInvalid, subject, "it has expired");
             if is_between_nodes {
                 expired.fact = Some(Fact::InvalidCertificate);
                 report(&mut state, 3, 1, true);
             }
             for broker in &mut state.brokers {
-                broker.add_problems([expired.clone()]);
+                broker.problems.push(expired.clone());
             }
             let kinds = Vec::from_iter(explain(&state).iter().map(|it| it.problem.kind));
             let all = [Kind::NoController, Kind::CertificateInvalid];

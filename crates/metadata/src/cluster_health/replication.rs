@@ -24,16 +24,12 @@ pub(super) fn causes(findings: &mut Vec<Finding>) -> Vec<Cause> {
         consequences.extend(take_harm(findings, &followers));
         causes.push(Cause::new(head, consequences));
     }
-    while let Some(at) = findings
-        .iter()
-        .position(|it| matches!(it.about, About::Lag(_)))
-    {
-        let head = findings.remove(at);
-        let consequences = match &head.about {
-            About::Lag(followers) => take_harm(findings, followers),
-            _ => Vec::new(),
-        };
-        causes.push(Cause::new(head, consequences));
+    let lagging = Vec::from_iter(findings.extract_if(.., |it| matches!(it.about, About::Lag(_))));
+    for head in lagging {
+        if let About::Lag(followers) = &head.about {
+            let consequences = take_harm(findings, followers);
+            causes.push(Cause::new(head, consequences));
+        }
     }
     causes
 }

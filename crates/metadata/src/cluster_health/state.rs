@@ -1,12 +1,13 @@
 //! A cluster as plain data, as far as its health depends on it.
 
+use ottla_text::first_of;
 use std::collections::HashMap;
+use std::fmt::Display;
 
 use ottla_storage::TailKind;
 
-use super::{Controllers, NAMED, TIER_MAP, with_rest};
+use super::{Controllers, NAMED, TIER_MAP};
 use crate::metadata::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
-use crate::telemetry::problem::fact::{Diagnosed, Fact};
 use crate::telemetry::problem::mutes::Mutes;
 use crate::telemetry::problem::{Kind, Problem, Subject, outsider};
 
@@ -30,6 +31,8 @@ pub struct ClusterState {
     pub unchecked: Vec<String>,
     /// Whether the user may not describe the cluster. Then it can have faults that are not seen.
     pub is_hidden: bool,
+    /// Whether ACLs may have kept some topics out of `topics`. Then a broker can have replicas that are not seen.
+    pub may_lack_topics: bool,
     /// For what is found between the brokers. Each has muted its own problems.
     pub mutes: Mutes,
 }
@@ -43,37 +46,21 @@ pub struct BrokerState {
     pub address: Option<String>,
     /// What it says about itself.
     pub problems: Vec<Problem>,
-    /// Those of its problems that have a fact.
-    pub facts: Vec<(Problem, Fact)>,
 }
 
 impl BrokerState {
-    /// Add what it says about itself.
-    pub fn add_problems(&mut self, all: impl IntoIterator<Item = Diagnosed>) {
-        for Diagnosed { problem, fact } in all {
-            self.facts.extend(fact.map(|fact| (problem.clone(), fact)));
-            self.problems.push(problem);
-        }
-    }
-
     /// Add what it says about itself although it is fenced. Its metadata may be stale, and no client is sent to it,
     /// but those that bootstrap there can still fail.
     #[doc(hidden)]
-    pub fn add_problems_of_fenced(&mut self, mut all: Vec<Diagnosed>) {
+    pub fn add_problems_of_fenced(&mut self, mut all: Vec<Problem>) {
         all.retain(|it| {
             it.fact.is_some()
-                || (outsider::is_note(&it.problem)
-                    && it.problem.subject == Subject::Broker(self.id))
-                || matches!(it.problem.subject, Subject::Node | Subject::Directory(_))
-                || matches!(it.problem.kind, Kind::WritesFailing | Kind::ReadsFailing)
+                || (outsider::is_note(it) && it.subject == Subject::Broker(self.id))
+                || matches!(it.subject, Subject::Node | Subject::Directory(_))
+                || matches!(it.kind, Kind::WritesFailing | Kind::ReadsFailing)
         });
-        all.iter_mut().for_each(|it| it.problem.is_urgent = false);
-        self.add_problems(all);
-    }
-
-    pub(super) fn fact_of(&self, problem: &Problem) -> Option<&Fact> {
-        let found = self.facts.iter().find(|(it, _)| it == problem);
-        found.map(|(_, fact)| fact)
+        all.iter_mut().for_each(|it| it.is_urgent = false);
+        self.problems.extend(all);
     }
 
     /// Whether clients cannot reach it.
@@ -134,16 +121,6 @@ impl Standing {
     pub fn is_reached(&self) -> bool {
         matches!(self, Self::Running | Self::Cordoned)
     }
-}
-
-/// The replicas of a broker that have kept truncated records of one kind in files.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeptTails {
-    pub kind: TailKind,
-    /// The first of these partitions.
-    pub named: Vec<String>,
-    /// The number of all.
-    pub count: usize,
 }
 
 /// A topic.
@@ -240,41 +217,32 @@ impl Standing {
     }
 }
 
-impl KeptTails {
-    /// An entry for each kind among these partitions.
-    pub fn of(partitions: &[(String, TailKind)]) -> Vec<Self> {
-        let kinds = [TailKind::Committed, TailKind::Doubtful].into_iter();
-        let entries = kinds.map(|kind| {
-            let names = partitions.iter().filter(|(_, own)| *own == kind);
-            let named = names.clone().take(NAMED).map(|(name, _)| name.clone());
-            Self {
-                kind,
-                named: named.collect(),
-                count: names.count(),
-            }
-        });
-        entries.filter(|entry| entry.count > 0).collect()
-    }
-
-    /// Its text continues the name of the broker.
-    pub fn problem(&self) -> Problem {
-        let (kind, what) = match self.kind {
-            TailKind::Committed => (Kind::RecordsRemoved, "committed records"),
-            TailKind::Doubtful => (
-                Kind::RecordsSetAside,
-                "records that may have been committed",
-            ),
-        };
-        let (partitions, suffix) = (
-            with_rest(self.named.join(", "), self.count),
-            self.kind.suffix(),
-        );
+/// The problems of a broker whose replicas of these partitions have kept truncated records in files. Their texts continue
+/// the name of the broker.
+pub fn kept_tail_problems(partitions: &[(impl Display, TailKind)]) -> Vec<Problem> {
+    let kinds = [
+        (
+            TailKind::Committed,
+            Kind::RecordsRemoved,
+            "committed records",
+        ),
+        (
+            TailKind::Doubtful,
+            Kind::RecordsSetAside,
+            "records that may have been committed",
+        ),
+    ];
+    let problems = kinds.into_iter().filter_map(|(tail, kind, what)| {
+        let names = Vec::from_iter(partitions.iter().filter(|it| it.1 == tail).map(|it| &it.0));
         let text = format!(
-            "has removed {what} from {partitions}, because the leader did not have them. They are in the \
-             files *{suffix} of these replicas; delete the files when you no longer need them"
+            "has removed {what} from {}, because the leader did not have them. They are in the \
+             files *{} of these replicas; delete the files when you no longer need them",
+            first_of(&names, NAMED),
+            tail.suffix()
         );
-        Problem::new(kind, Subject::Node, text)
-    }
+        (!names.is_empty()).then(|| Problem::new(kind, Subject::Node, text))
+    });
+    problems.collect()
 }
 
 impl TopicState {

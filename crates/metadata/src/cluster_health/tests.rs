@@ -62,6 +62,18 @@ fn a_node_that_only_votes_is_not_said_to_hang() {
 }
 
 #[test]
+fn a_broker_may_be_unregistered_only_if_no_topic_is_hidden() {
+    for may_lack_topics in [false, true] {
+        let mut state = cluster(3, Vec::new());
+        state.brokers[2].standing = Standing::Down;
+        state.may_lack_topics = may_lack_topics;
+        let causes = format!("{:?}", explain(&state));
+        assert_eq!(causes.contains("unregister"), !may_lack_topics, "{causes}");
+        assert_eq!(causes.contains("start it"), may_lack_topics, "{causes}");
+    }
+}
+
+#[test]
 fn an_imbalance_is_noted_unless_it_is_small_or_being_corrected() {
     let with = |brokers, leaders: &[i32], moving| {
         let topics = leaders.iter().cycle().take(20).map(|leader| {
@@ -167,10 +179,7 @@ fn only_removed_records_that_were_committed_are_a_problem() {
     let mut tails = vec![("d-0".to_owned(), TailKind::Doubtful)];
     tails.extend((0..12).map(|index| (format!("c-{index}"), TailKind::Committed)));
     let mut state = cluster(1, Vec::new());
-    state.brokers[0].problems = KeptTails::of(&tails)
-        .iter()
-        .map(KeptTails::problem)
-        .collect();
+    state.brokers[0].problems = kept_tail_problems(&tails);
     let lines = lines(&state);
     assert!(lines[0].starts_with("Problem: broker 1 has removed committed records from c-0, "));
     assert!(lines[0].contains("c-9 and 2 more, because"), "{lines:?}");

@@ -433,8 +433,7 @@ impl ControllerServer {
 
     /// The brokers that keep being fenced. They may be back so quickly that no status ever finds them down.
     pub fn flapping_brokers(&self) -> impl Iterator<Item = Problem> {
-        let lasting = self.fencings.lasting(self.clock.monotonic());
-        lasting.into_iter().map(|it| it.problem)
+        self.fencings.lasting(self.clock.monotonic()).into_iter()
     }
 
     /// Note that a node fetches from `end_offset` on (`LeaderState.updateReplicaState`).

@@ -67,6 +67,8 @@ messages! {
         offsets: Vec<OffsetStatus> [1+],
         /// If it stands for problems that were only counted, their number.
         unlisted: i64 [1+] tag 0,
+        /// The topics that `text` and `advice` name. Null if they may name any, as those of 0.4.0 do.
+        topics: Option<Vec<String>> [1+] tag 1 = None,
     }
 
     /// A broker that has left the cluster because of a disk.

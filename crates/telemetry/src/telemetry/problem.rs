@@ -6,9 +6,10 @@
 use ottla_protocol::declared::ottla_problems::ListedProblem;
 use ottla_protocol::declared::ottla_status::OffsetStatus;
 
+use self::fact::Fact;
 pub use self::kind::Kind;
 pub use self::list::{Problems, Purpose, RecentProblems};
-use super::events::words::quoted;
+pub use self::text::{Text, argument, named};
 
 pub mod audience;
 pub mod fact;
@@ -20,6 +21,7 @@ pub mod node_refusals;
 pub mod outsider;
 pub mod own_failures;
 pub mod streak;
+mod text;
 #[doc(hidden)]
 pub mod wire;
 
@@ -161,6 +163,9 @@ pub struct Problem {
     pub offsets: Vec<OffsetStatus>,
     /// If it stands for problems that were only counted, their number.
     pub unlisted: usize,
+    pub fact: Option<Fact>,
+    /// The topics that its text and its advice name. `None` if the text was not a [`Text`], and so may name any.
+    pub topics: Option<Vec<String>>,
 }
 
 impl Problem {
@@ -178,16 +183,22 @@ impl Problem {
             evidence: Vec::new(),
             offsets: Vec::new(),
             unlisted: 0,
+            topics: None,
+            fact: None,
         }
     }
 
+    /// The problem of a client or a group. Its advice must name no topic that `text` does not.
+    pub fn from_text(kind: Kind, subject: Subject, text: Text) -> Self {
+        let mut problem = Self::new(kind, subject, text.to_string());
+        problem.topics = Some(text.into_topics());
+        problem
+    }
+
     /// The problem of a group. `state` continues its name.
-    pub fn of_group(kind: Kind, group: &str, state: &str) -> Self {
-        Self::new(
-            kind,
-            Subject::Group(group.to_owned()),
-            format!("group {} {state}", named(group)),
-        )
+    pub fn of_group(kind: Kind, group: &str, state: impl Into<Text>) -> Self {
+        let text = "group " + Text::name(group) + " " + state;
+        Self::from_text(kind, Subject::Group(group.to_owned()), text)
     }
 
     pub fn with_detail(self, detail: impl Into<String>) -> Self {
@@ -214,9 +225,10 @@ impl Problem {
     fn escaped(mut self) -> Self {
         let quotes_clients = self.subject.is_private() || matches!(self.subject, Subject::Topic(_));
         let detail = quotes_clients.then_some(&mut self.detail);
-        for text in self.evidence.iter_mut().chain(detail) {
-            *text = text.replace('`', "'").replace(char::is_control, " ");
-        }
+        self.evidence
+            .iter_mut()
+            .chain(detail)
+            .for_each(text::escape_quote);
         self
     }
 
@@ -244,17 +256,6 @@ impl Problem {
     }
 }
 
-/// A name that a client has chosen, as a part of a problem. It cannot pass for a command or for another part of the text.
-pub fn named(name: &str) -> String {
-    quoted(name).replace('`', "\\u{60}")
-}
-
-/// A name that a client has chosen, as an argument of a command. `placeholder` stands for one that a shell could misread.
-pub fn argument<'a>(name: &'a str, placeholder: &'a str) -> &'a str {
-    let is_plain = quoted(name) == name && !name.starts_with('-') && !name.contains('*');
-    if is_plain { name } else { placeholder }
-}
-
 /// With a capital and a full stop.
 pub fn sentence(text: &str) -> String {
     let mut text = format!("{}.", text.trim_end_matches('.'));
@@ -279,6 +280,7 @@ impl From<Problem> for ListedProblem {
             principal: problem.principal,
             evidence: problem.evidence,
             offsets: problem.offsets,
+            topics: problem.topics,
             unlisted: i64::try_from(problem.unlisted).unwrap_or(i64::MAX),
         }
     }
@@ -302,6 +304,8 @@ impl From<ListedProblem> for Problem {
             evidence: listed.evidence,
             offsets: listed.offsets,
             unlisted: usize::try_from(listed.unlisted).unwrap_or(0),
+            fact: None,
+            topics: listed.topics,
         }
         .escaped()
     }
@@ -333,6 +337,7 @@ mod tests {
                 let problem = Problem {
                     severity: Severity::ALL[random.index(4)],
                     principal: random.chance(50).then(|| "User:a".to_owned()),
+                    topics: random.chance(50).then(|| vec!["t".to_owned()]),
                     ..Problem::new(*kind, subject, "text").with_detail("detail")
                 };
                 let received = Problem::from(ListedProblem::from(problem.clone()));

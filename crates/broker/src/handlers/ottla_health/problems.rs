@@ -13,10 +13,11 @@ use crate::broker::Broker;
 use crate::computation::run_long;
 use crate::handlers::{Errors, Handler, ThrottleTime};
 use crate::lock::lock;
+use crate::metadata::topic_name::is_internal;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
 use crate::telemetry::problem::audience::Audience;
-use crate::telemetry::problem::wire;
+use crate::telemetry::problem::{Purpose, wire};
 use crate::version::VERSION;
 
 /// Versions 1 and 2 of the OttlaHealth API.
@@ -61,24 +62,28 @@ impl Handler for OttlaProblems {
         }
         if request.lists_problems {
             let telemetry = Arc::clone(broker.telemetry());
-            let list = move || telemetry.diagnosis();
+            let list = move || telemetry.problems(Purpose::Report);
             let Some(mut problems) = broker.telemetry().status_reporter.in_turn(list).await else {
                 response.error_code = ResponseError::BrokerNotAvailable.code();
                 return response;
             };
             let is_node = has(Operation::ClusterAction);
             let oversees = is_node || has(Operation::Alter);
+            let sees = |topic: &str| {
+                is_node
+                    || broker.authorize_quietly(
+                        context,
+                        Operation::Describe,
+                        Resource::Topic(topic),
+                    )
+            };
+            let image = broker.metadata().image();
+            let mut topics = image.topics.iter().map(|it| it.name());
             let audience = Audience {
                 sees_applications: oversees,
                 sees_principals: oversees,
-                may_describe_topic: &|topic| {
-                    is_node
-                        || broker.authorize_quietly(
-                            context,
-                            Operation::Describe,
-                            Resource::Topic(topic),
-                        )
-                },
+                sees_all_topics: oversees && topics.all(|it| is_internal(it) || sees(it)),
+                may_describe_topic: &sees,
             };
             audience.filter(&mut problems);
             (response.problems, response.facts) = wire::encode(problems, version);

@@ -10,8 +10,6 @@ use ottla_protocol::record::{BatchHeader, InvalidBatch};
 use ottla_storage::error::AppendError;
 
 use crate::broker::first_batches::Overtaking;
-use crate::client_usage::advice::OutOfOrder;
-use crate::client_usage::warning::contents_of;
 use crate::error_code;
 use crate::partition::Partition;
 use crate::telemetry::topic::RejectedBatch;
@@ -26,8 +24,6 @@ pub(super) struct Failure {
     pub(super) message: Option<String>,
     /// The reason in the log line.
     pub(super) reason: String,
-    /// Set for a batch that is out of order, if the log has an earlier one of its producer.
-    pub(super) out_of_order: Option<OutOfOrder>,
     pub(super) record_errors: Vec<(i32, String)>,
     /// The metric to increment, and by how much.
     pub(super) refusal: Option<(RejectedBatch, u64)>,
@@ -68,7 +64,6 @@ impl From<ResponseError> for Failure {
             cause: code,
             message: None,
             reason: code.to_string(),
-            out_of_order: None,
             record_errors: Vec::new(),
             refusal: None,
             no_space: false,
@@ -91,16 +86,9 @@ impl Failure {
         }
     }
 
-    pub(super) fn of_batch(
-        invalid: &InvalidBatch,
-        header: Option<BatchHeader>,
-        partition: &Partition,
-    ) -> Self {
-        let reason = match (invalid, header) {
-            (InvalidBatch::Records(_), Some(header)) => {
-                format!("{invalid}, in {}", contents_of(&header))
-            }
-            (InvalidBatch::Timestamps(errors), _) if let Some((_, first)) = errors.first() => {
+    pub(super) fn of_batch(invalid: &InvalidBatch, partition: &Partition) -> Self {
+        let reason = match invalid {
+            InvalidBatch::Timestamps(errors) if let Some((_, first)) = errors.first() => {
                 format!("{invalid}: {first}")
             }
             _ => invalid.to_string(),
@@ -153,7 +141,6 @@ impl Failure {
                 header.producer_epoch().0,
                 header.base_sequence().0
             ),
-            out_of_order: Some(OutOfOrder::NewEpoch),
             ..self
         }
     }
@@ -162,16 +149,6 @@ impl Failure {
     pub(super) fn of_append(error: &AppendError, partition: &Partition) -> Self {
         Self {
             reason: error.to_string(),
-            out_of_order: match error {
-                AppendError::OutOfOrderSequence { found, last, .. } if *last != Sequence::NONE => {
-                    Some(if found > last {
-                        OutOfOrder::Ahead
-                    } else {
-                        OutOfOrder::Behind
-                    })
-                }
-                _ => None,
-            },
             refusal: matches!(error, AppendError::OutOfOrderSequence { .. })
                 .then_some((RejectedBatch::OffsetOrSequence, 1)),
             no_space: matches!(error, AppendError::NoSpace(_)),

@@ -73,11 +73,11 @@ impl TopicProduce<'_> {
         if let Err(invalid) = &checked
             && invalid.is_of_frame()
         {
-            return Err(Failure::of_batch(invalid, header, partition));
+            return Err(Failure::of_batch(invalid, partition));
         }
         let guard = self.check_transaction(partition, header, position)?;
         self.check_request()?;
-        let batch = checked.map_err(|invalid| Failure::of_batch(&invalid, header, partition))?;
+        let batch = checked.map_err(|invalid| Failure::of_batch(&invalid, partition))?;
         if let Some(check) = schema_check {
             check.verdict(&batch, &rules).map_err(|failure| *failure)?;
         }

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use ottla_protocol::declared::ottla_status::{
     GroupStatus, MemberStatus, OffsetStatus, OttlaStatusRequest, ShardStatus,
 };
@@ -11,13 +12,13 @@ use ottla_protocol::ids::Offset;
 use super::{ByteBudget, Reader, widen};
 use crate::computation::spawn;
 use crate::coordinator::group::group_type::GroupType;
-use crate::coordinator::group::lag::{GroupLags, sample_shards};
+use crate::coordinator::group::lag::{GroupLags, sample_shard};
 use crate::coordinator::group::sample::GroupView;
 use crate::status_page::table::ROWS;
 use crate::status_page::units::to_i64;
 
 impl Reader<'_> {
-    /// The shards that answer in time, with the groups that `request` wants.
+    /// The shards that answer in time, with the groups that `request` wants. A list of many comes from the last evaluation.
     pub(super) fn shards(
         &self,
         request: &OttlaStatusRequest,
@@ -25,10 +26,22 @@ impl Reader<'_> {
     ) -> Vec<ShardStatus> {
         let detailed = request.detailed_groups.iter().take(ROWS);
         let detailed: HashSet<_> = detailed.map(String::as_str).collect();
-        let samples = spawn::block_on(self.runtime, sample_shards(self.broker.groups()));
-        let mut lags = GroupLags::new(self.broker.leaders());
+        let coordinator = self.broker.groups();
         let mut shards = Vec::new();
-        for (index, sample) in (0..).zip(samples) {
+        let mut wanted = coordinator.led_shards();
+        if !request.groups {
+            let own =
+                HashSet::<_>::from_iter(detailed.iter().filter_map(|it| coordinator.shard_of(it)));
+            wanted.retain(|it| own.contains(it));
+        } else if detailed.is_empty() && request.lag_in.is_none() {
+            let known = Arc::clone(&self.history.lock().group_rows);
+            let evaluated = wanted.extract_if(.., |it| known.contains_key(it));
+            shards.extend(evaluated.map(|it| (it, known[&it].clone())));
+        }
+        let samples = wanted.iter().map(|it| sample_shard(coordinator, *it));
+        let samples = spawn::block_on(self.runtime, join_all(samples));
+        let mut lags = GroupLags::new(self.broker.leaders());
+        for (index, sample) in wanted.into_iter().zip(samples) {
             let Some(sample) = sample else { continue };
             let mut groups = Vec::new();
             for mut view in sample.groups {
@@ -46,7 +59,10 @@ impl Reader<'_> {
                 if request.lag_in.is_some() && view.offsets.is_empty() {
                     continue;
                 }
-                let mut group = summary(&view, &mut lags);
+                let known = view.offsets.iter().map(|(topic, index, at)| {
+                    Some(lags.of(&view.id, topic, *index, *at)?.lag.records)
+                });
+                let mut group = summary(&view, known);
                 if is_detailed {
                     self.add_behind(&view, &mut lags, &mut group);
                     let samples = self.history.lock();
@@ -58,12 +74,15 @@ impl Reader<'_> {
                 }
                 groups.push(group);
             }
-            // A shard with only some of its groups would pass for complete.
-            if groups.iter().all(|group| budget.take(group.id.len())) {
-                shards.push(ShardStatus { index, groups });
-            }
+            shards.push((index, groups));
         }
-        shards
+        // A shard with only some of its groups would pass for complete.
+        shards.retain(|(_, groups)| groups.iter().all(|group| budget.take(group.id.len())));
+        let shards = shards.into_iter().filter_map(|(index, groups)| {
+            let index = index.try_into().ok()?;
+            Some(ShardStatus { index, groups })
+        });
+        shards.collect()
     }
 
     /// Add how long the oldest unread record of a group has waited.
@@ -146,23 +165,28 @@ impl Reader<'_> {
     }
 }
 
-fn summary(view: &GroupView, lags: &mut GroupLags<'_>) -> GroupStatus {
-    // A share group commits no offsets. The leaders of its partitions have its progress.
-    let commits_offsets = GroupType::parse(view.protocol) != GroupType::Share;
+/// A share group does not. The leaders of its partitions have its progress.
+pub(in crate::status_page) fn commits_offsets(protocol: &str) -> bool {
+    GroupType::parse(protocol) != GroupType::Share
+}
+
+/// The row of a group in a list. `lags` has one for each of its committed offsets.
+pub(in crate::status_page) fn summary(
+    view: &GroupView,
+    lags: impl Iterator<Item = Option<i64>>,
+) -> GroupStatus {
     let mut group = GroupStatus {
         id: view.id.to_string(),
         protocol: view.protocol.to_owned(),
         state: view.state.clone(),
         member_count: to_i64(view.members),
-        is_lag_complete: commits_offsets,
-        lacks_offsets: commits_offsets && view.offsets.is_empty(),
+        is_lag_complete: commits_offsets(view.protocol),
+        lacks_offsets: commits_offsets(view.protocol) && view.offsets.is_empty(),
         ..GroupStatus::default()
     };
-    for (topic, index, at) in &view.offsets {
-        match lags.of(&view.id, topic, *index, *at) {
-            Some(known) => group.lag = group.lag.saturating_add(known.lag.records),
-            None => group.is_lag_complete = false,
-        }
+    for lag in lags {
+        group.lag = group.lag.saturating_add(lag.unwrap_or(0));
+        group.is_lag_complete &= lag.is_some();
     }
     group
 }

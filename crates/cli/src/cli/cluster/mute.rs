@@ -6,6 +6,7 @@ use clap::Args;
 use ottla_protocol::ids::Timestamp;
 use serde_json::json;
 
+use super::status;
 use crate::cli::configs::{self, BROKER};
 use crate::cli::connect::CommandError;
 use crate::cli::exit::Exit;
@@ -14,8 +15,8 @@ use crate::client::Client;
 use crate::clock::{Clock, SystemClock};
 use crate::config::units;
 use crate::telemetry::events::words::{quoted, rough_span};
-use crate::telemetry::problem::Kind;
 use crate::telemetry::problem::mutes::{MUTES, Mute, Mutes};
+use crate::telemetry::problem::{Kind, Problem};
 
 #[derive(Args, Debug)]
 pub(in crate::cli) struct MuteArgs {
@@ -77,24 +78,40 @@ pub(super) async fn run(
         .duration
         .map(|it| i64::try_from(it.as_millis()).unwrap_or(i64::MAX));
     let until = ms.map(|it| now.0.saturating_add(it));
-    mutes.0.extend(until.map(|until| Mute {
+    let mute = until.map(|until| Mute {
         kind: kind.to_owned(),
         until: Timestamp(until),
         subject: args.subject.clone(),
-    }));
+    });
+    mutes.0.extend(mute.clone());
     let change = (
         MUTES.to_owned(),
         (!mutes.0.is_empty()).then(|| mutes.to_string()),
     );
     configs::alter(&connection, BROKER, &[(String::new(), vec![change])]).await?;
-    let line = match ms {
+    let mut line = match ms {
         Some(ms) => format!("muted {what}, expiring in {}", rough_span(ms)),
         None => format!("unmuted {what}"),
     };
+    let is_unmatched = match &mute {
+        Some(mute) => matches_nothing(client, mute).await,
+        None => false,
+    };
+    if is_unmatched {
+        line += "\nno entry that this user sees matches it at present; `ottla cluster status --json` shows the subjects";
+    }
     report(
         json,
-        &json!({"kind": kind, "subject": args.subject, "untilMs": until}),
+        &json!({"kind": kind, "subject": args.subject, "untilMs": until, "matchesNothing": is_unmatched}),
         &line,
     )?;
     Ok(Exit::Success)
+}
+
+/// `false` if that is unknown, because the status has failed, or has only counted some entries of the kind.
+async fn matches_nothing(client: &Client, mute: &Mute) -> bool {
+    let may_match =
+        |it: &Problem| mute.covers(it) || (it.unlisted > 0 && it.kind.name() == mute.kind);
+    let findings = status::findings(client).await;
+    findings.is_ok_and(|all| !all.iter().any(|it| may_match(&it.problem)))
 }

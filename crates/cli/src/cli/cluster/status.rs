@@ -24,8 +24,8 @@ use crate::client::{Client, ClientError, Move, check};
 use crate::clock::{Clock, SystemClock};
 pub(in crate::cli) use crate::cluster_health::MAX_LAG_MS;
 use crate::cluster_health::{
-    BrokerState, ClusterState, Controllers, DefaultReplicas, DeletionSettings, PartitionState,
-    Severity, Standing, TopicState, assess, replica_counts,
+    BrokerState, ClusterState, Controllers, DefaultReplicas, DeletionSettings, Finding,
+    PartitionState, Severity, Standing, TopicState, assess, replica_counts,
 };
 use crate::computation::in_order::InOrder;
 use crate::config::topic::REMOTE_STORAGE_ENABLE;
@@ -50,6 +50,9 @@ struct Status {
     brokers: Table,
     /// The version of Ottla on each node for which it is known.
     versions: BTreeMap<i32, String>,
+    cluster_id: Option<String>,
+    /// Set if ACLs hide topics from the user.
+    refusal: Option<CommandError>,
 }
 
 pub(super) async fn run(
@@ -57,6 +60,29 @@ pub(super) async fn run(
     json: bool,
     is_verbose: bool,
 ) -> Result<Exit, CommandError> {
+    let mut status = gather(client).await?;
+    // A hidden topic may be the unhealthy one.
+    if let Some(refusal) = status.refusal.take()
+        && assess(&status.cluster)
+            .iter()
+            .all(|it| it.problem.severity != Severity::Problem)
+    {
+        return Err(refusal);
+    }
+    let is_healthy = output::print(&status, json, is_verbose)?;
+    Ok(if is_healthy {
+        Exit::Success
+    } else {
+        Exit::Failure
+    })
+}
+
+/// The entries that the status has at present.
+pub(super) async fn findings(client: &Client) -> Result<Vec<Finding>, CommandError> {
+    Ok(assess(&gather(client).await?.cluster))
+}
+
+async fn gather(client: &Client) -> Result<Status, CommandError> {
     let metadata = client.metadata(None, false).await?;
     let columns = &[
         "broker", "address", "rack", "state", "replicas", "leaders", "bytes", "version",
@@ -65,6 +91,8 @@ pub(super) async fn run(
         cluster: ClusterState::default(),
         brokers: Table::new(false, columns),
         versions: BTreeMap::new(),
+        cluster_id: metadata.cluster_id.as_deref().map(str::to_owned),
+        refusal: None,
     };
     let running = Vec::from_iter(metadata.brokers.iter().map(|broker| broker.node_id.0));
     let reports = join_all(running.iter().map(|id| brokers::ask(client, *id)));
@@ -159,20 +187,12 @@ pub(super) async fn run(
     status.cluster.topics = topics(&layout, &moves);
     status.add_brokers(client, &metadata, reports).await?;
     status.add_topic_configs(client).await?;
-    // A hidden topic may be the unhealthy one.
-    if (assess(&status.cluster).iter()).all(|it| it.problem.severity != Severity::Problem)
-        && let Ok(Err(refusal @ CommandError::Failed(_))) =
-            timeout(REFRESH_LIMIT, visibility::require_all_topics(client)).await
-    {
-        return Err(refusal);
+    let visibility = timeout(REFRESH_LIMIT, visibility::require_all_topics(client)).await;
+    status.cluster.may_lack_topics = !matches!(visibility, Ok(Ok(())));
+    if let Ok(Err(refusal @ CommandError::Failed(_))) = visibility {
+        status.refusal = Some(refusal);
     }
-    let cluster_id = metadata.cluster_id.as_deref();
-    let is_healthy = output::print(&status, cluster_id, json, is_verbose)?;
-    Ok(if is_healthy {
-        Exit::Success
-    } else {
-        Exit::Failure
-    })
+    Ok(status)
 }
 
 /// Asks on a connection of its own, because later requests would wait behind this one.
@@ -373,8 +393,8 @@ impl Status {
                 .retain(|of, _| of == id || !brokers.contains_key(of));
             self.versions.append(&mut report.versions);
         }
-        let mut problems = reports.values().flat_map(|it| &it.listed);
-        let do_listeners_differ = problems.any(|it| it.problem.kind == Kind::ListenerDiffers);
+        let mut problems = reports.values().flat_map(|it| &it.problems);
+        let do_listeners_differ = problems.any(|it| it.kind == Kind::ListenerDiffers);
         let fenced = brokers.iter().filter(|(id, _)| !reports.contains_key(id));
         let asked = fenced.map(|(id, (address, _))| async move {
             Some((
@@ -407,9 +427,7 @@ impl Status {
                 standing: report.standing,
                 address: address.as_str().map(str::to_owned),
                 problems: report.problems,
-                facts: Vec::new(),
             };
-            broker.add_problems(report.listed);
             broker.add_problems_of_fenced(of_fenced.remove(&id).unwrap_or_default());
             let [replicas, leaders] = counts.get(&id).copied().unwrap_or_default();
             self.brokers.row([

@@ -160,14 +160,13 @@ fn a_fenced_broker_that_answers_is_not_called_stopped() {
     }
     let own = [Kind::CutOff, Kind::NotReady].map(|kind| Problem::new(kind, Subject::Node, "so"));
     let stale = Problem::new(Kind::NoLeader, topic("a"), "stale");
-    state.brokers[2]
-        .add_problems_of_fenced(own.into_iter().chain([stale]).map(Into::into).collect());
+    state.brokers[2].add_problems_of_fenced(own.into_iter().chain([stale]).collect());
     assert_eq!(causes(&state), [(Kind::BrokerDown, 4)]);
     let text = &explain(&state)[0].problem.text;
     assert_eq!(text, "broker 3 runs, but the controllers have fenced it");
     assert_eq!(state.impact().text, "clients can read and write");
     let failing = Problem::new(Kind::WritesFailing, topic("a"), "timeouts");
-    state.brokers[2].add_problems_of_fenced(vec![failing.into()]);
+    state.brokers[2].add_problems_of_fenced(vec![failing]);
     assert_eq!(state.impact().text, "clients keep failing to write to a");
 }
 

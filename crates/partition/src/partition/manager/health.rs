@@ -11,7 +11,7 @@ use ottla_storage::scrub::Damage;
 use ottla_text::first_of;
 
 use super::PartitionManager;
-use crate::cluster_health::KeptTails;
+use crate::cluster_health::kept_tail_problems;
 use crate::lock::lock;
 use crate::partition::Partition;
 use crate::partition::cluster_clock::ClusterClock;
@@ -120,7 +120,7 @@ impl PartitionManager {
         found.extend(self.throttled_replicas());
         found.extend(self.strays.problems());
         found.extend(self.removed.problems());
-        found.extend(self.removed_records().iter().map(KeptTails::problem));
+        found.extend(kept_tail_problems(&self.kept_tails()));
         found.extend(self.damaged_replicas());
         found.extend(self.unwritable_replicas());
         found.extend(self.disk_and_clock());
@@ -210,15 +210,6 @@ impl PartitionManager {
             .config
             .get(key_name!("log.retention.check.interval.ms"));
         Duration::from_millis(interval.and_then(|it| it.parse().ok()).unwrap_or(0))
-    }
-
-    /// The replicas that have kept truncated records in files.
-    #[doc(hidden)]
-    pub fn removed_records(&self) -> Vec<KeptTails> {
-        let tails = self.kept_tails().into_iter();
-        KeptTails::of(&Vec::from_iter(
-            tails.map(|(id, kind)| (id.to_string(), kind)),
-        ))
     }
 
     fn damaged_replicas(&self) -> Vec<Problem> {

@@ -7,7 +7,7 @@ use ottla_protocol::ids::TopicPartition;
 
 use super::PartitionManager;
 use crate::telemetry::problem::streak::Pattern;
-use crate::telemetry::problem::{Kind, Problem, Subject, named};
+use crate::telemetry::problem::{Kind, Problem, Subject, Text};
 
 const REPLICATION: &str = "replication";
 const MARKERS: &str = "markers";
@@ -118,16 +118,13 @@ impl PartitionManager {
         let Some(error) = error else {
             return failures.succeeded(DEAD_LETTERS, group);
         };
-        let text = format!(
-            "the dead letters of group {} cannot be written",
-            named(group)
-        );
-        let problem = Problem::new(
+        let text = "the dead letters of group " + Text::name(group) + " cannot be written";
+        let problem = Problem::from_text(
             Kind::InternalWritesFailing,
             Subject::Group(group.to_owned()),
             text,
         )
-        .with_detail(error.to_string().replace('`', "\\u{60}"))
+        .with_detail(error.to_string())
         .with_advice("The group gets few further records until then. Check its dead letter topic.");
         failures.failed(
             DEAD_LETTERS,

@@ -18,7 +18,7 @@ use super::stores::Stores;
 use crate::config::{BrokerConfig, SecurityProtocol};
 use crate::security::Principal;
 use crate::telemetry::events::words::rough_span;
-use crate::telemetry::problem::fact::{Diagnosed, Fact};
+use crate::telemetry::problem::fact::Fact;
 use crate::telemetry::problem::{Kind, Problem, Problems, Subject};
 use crate::telemetry::{Name, Page};
 
@@ -179,12 +179,11 @@ impl SslContext {
             };
             let text = format!("a certificate of listener {listener} {state}");
             let mut problem = problem(kind, text).with_detail(&certificate.subject);
-            let mut fact = None;
             if kind == Kind::CertificateInvalid && self.is_between_nodes {
                 problem = problem.with_advice(INVALID_BETWEEN_NODES);
-                fact = Some(Fact::InvalidCertificate);
+                problem.fact = Some(Fact::InvalidCertificate);
             }
-            found.add_diagnosed(Diagnosed { problem, fact });
+            found.add(problem);
         }
     }
 

@@ -1,8 +1,6 @@
 //! What a problem means for the connections between nodes. `cluster_health` finds common causes by these facts, and never
 //! by the text of a problem.
 
-use super::Problem;
-
 /// What a problem says to a program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fact {
@@ -19,20 +17,4 @@ pub struct Refused {
     /// Whether the link leads to a broker, and not to a controller.
     pub is_to_broker: bool,
     pub listener: String,
-}
-
-/// A problem, with its fact if it has one.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Diagnosed {
-    pub problem: Problem,
-    pub fact: Option<Fact>,
-}
-
-impl From<Problem> for Diagnosed {
-    fn from(problem: Problem) -> Self {
-        Self {
-            problem,
-            fact: None,
-        }
-    }
 }

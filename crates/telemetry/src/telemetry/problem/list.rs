@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use ottla_protocol::ids::Timestamp;
 
-use super::fact::Diagnosed;
 use super::mutes::Mutes;
 use super::{Kind, Problem, Severity, Subject};
 use crate::clock::{Clock, SystemClock};
@@ -39,7 +38,7 @@ pub struct Problems {
     /// They apply to the problems that are added from now on.
     pub mutes: Mutes,
     /// The first problems of each kind and severity, and the number of the others.
-    by_kind: BTreeMap<(Kind, Severity), (Vec<Diagnosed>, usize)>,
+    by_kind: BTreeMap<(Kind, Severity), (Vec<Problem>, usize)>,
 }
 
 impl Problems {
@@ -54,46 +53,24 @@ impl Problems {
     }
 
     pub fn add(&mut self, problem: Problem) {
-        self.add_diagnosed(problem.into());
+        self.add_copy(&problem);
     }
 
-    /// As [`Self::add`], for a kind of which there can be very many. Only those that are listed are copied and completed.
-    pub fn add_with(&mut self, problem: &Problem, complete: impl FnOnce(&mut Problem)) {
-        if self.has_room_for(problem) {
-            let mut problem = problem.clone();
-            complete(&mut problem);
-            self.list(problem.into());
-        }
-    }
-
-    /// As [`Self::add`], for a problem that may have a fact.
-    pub fn add_diagnosed(&mut self, diagnosed: Diagnosed) {
-        if self.has_room_for(&diagnosed.problem) {
-            self.list(diagnosed);
-        }
-    }
-
-    /// If there is none, the problem is counted.
-    fn has_room_for(&mut self, problem: &Problem) -> bool {
+    /// As [`Self::add`], for a kind of which there can be very many. Only those that are listed are copied.
+    pub fn add_copy(&mut self, problem: &Problem) {
         let severity = if self.mutes.cover(problem) {
             Severity::Muted
         } else {
             problem.severity
         };
         let (listed, others) = self.by_kind.entry((problem.kind, severity)).or_default();
-        let has_room = listed.len() < PER_KIND;
-        *others += usize::from(!has_room);
-        has_room
-    }
-
-    fn list(&mut self, Diagnosed { problem, fact }: Diagnosed) {
-        let mut problem = problem.escaped();
-        self.mutes.apply(&mut problem);
-        let (listed, _) = self
-            .by_kind
-            .entry((problem.kind, problem.severity))
-            .or_default();
-        listed.push(Diagnosed { problem, fact });
+        if listed.len() < PER_KIND {
+            let mut problem = problem.clone();
+            self.mutes.apply(&mut problem);
+            listed.push(problem.escaped());
+        } else {
+            *others += 1;
+        }
     }
 
     /// Add the limits that are reached, or nearly so, among those that `write` writes to a page of metrics.
@@ -112,23 +89,17 @@ impl Problems {
             .iter()
             .filter_map(|kind| self.by_kind.get(&(*kind, kind.severity())));
         let worse = worse.flat_map(|(listed, _)| listed);
-        let subjects: Vec<_> = worse.map(|it| it.problem.subject.clone()).collect();
+        let subjects: Vec<_> = worse.map(|it| it.subject.clone()).collect();
         if let Some((low, _)) = self
             .by_kind
             .get_mut(&(Kind::DiskLow, Kind::DiskLow.severity()))
         {
-            low.retain(|it| !subjects.contains(&it.problem.subject));
+            low.retain(|it| !subjects.contains(&it.subject));
         }
     }
 
     /// The problems, the worst first. One more stands for those of a kind that were only counted.
     pub fn into_list(self) -> Vec<Problem> {
-        let all = self.into_diagnosed().into_iter();
-        all.map(|it| it.problem).collect()
-    }
-
-    /// As [`Self::into_list`], with the facts.
-    pub(in crate::telemetry) fn into_diagnosed(self) -> Vec<Diagnosed> {
         let mut all = Vec::new();
         for ((kind, severity), (listed, others)) in self.by_kind {
             all.extend(listed);
@@ -140,10 +111,10 @@ impl Problems {
                     unlisted: others,
                     ..rest
                 };
-                all.push(rest.with_detail(format!("{others} are not listed")).into());
+                all.push(rest.with_detail(format!("{others} are not listed")));
             }
         }
-        all.sort_by_key(|it| (!it.problem.is_urgent, it.problem.severity));
+        all.sort_by_key(|it| (!it.is_urgent, it.severity));
         all
     }
 
@@ -159,7 +130,7 @@ impl Problems {
             if listed.is_empty() || *others > 0 {
                 series.insert((kind, severity, ""), *others as i64);
             }
-            for Diagnosed { problem, .. } in listed {
+            for problem in listed {
                 *series
                     .entry((kind, severity, problem.subject.label()))
                     .or_default() += 1;
@@ -209,7 +180,7 @@ impl RecentProblems {
         let mut all = lock(&self.0);
         all.retain(|_, (_, until)| *until > now);
         for (problem, _) in all.values() {
-            found.add_with(problem, |_| {});
+            found.add_copy(problem);
         }
     }
 }

@@ -21,6 +21,19 @@ pub struct Mute {
     pub subject: String,
 }
 
+impl Mute {
+    pub fn covers(&self, problem: &Problem) -> bool {
+        let name = || problem.subject.parts().1;
+        self.kind == problem.kind.name()
+            && Mutes::can_mute(problem.kind)
+            && problem.severity != Severity::Problem
+            && self
+                .subject
+                .strip_suffix('*')
+                .map_or_else(|| name() == self.subject, |start| name().starts_with(start))
+    }
+}
+
 /// The mutes that have not expired.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mutes(pub Vec<Mute>);
@@ -46,14 +59,7 @@ impl Mutes {
     }
 
     pub(super) fn cover(&self, problem: &Problem) -> bool {
-        let mut of_kind = self.0.iter().filter(|it| it.kind == problem.kind.name());
-        Self::can_mute(problem.kind)
-            && problem.severity != Severity::Problem
-            && of_kind.any(|mute| {
-                let name = problem.subject.parts().1;
-                (mute.subject.strip_suffix('*'))
-                    .map_or(name == mute.subject, |start| name.starts_with(start))
-            })
+        self.0.iter().any(|it| it.covers(problem))
     }
 
     /// Mute a problem if it is covered.

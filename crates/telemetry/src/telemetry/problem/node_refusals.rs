@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use super::fact::{Diagnosed, Fact, Refused};
+use super::fact::{Fact, Refused};
 use super::{Kind, Problem, Severity, Subject};
 use crate::lock::lock;
 
@@ -112,11 +112,6 @@ impl NodeRefusals {
 
     /// The failures that go on.
     pub fn at(&self, now: Duration) -> Vec<Problem> {
-        let all = self.diagnosed_at(now).into_iter();
-        all.map(|it| it.problem).collect()
-    }
-
-    pub(in crate::telemetry) fn diagnosed_at(&self, now: Duration) -> Vec<Diagnosed> {
         let all = lock(&self.0);
         let is_lasting = |it: &Failures| it.last >= it.first + LEAST_SPAN && now <= it.last + QUIET;
         let lasting = all.iter().filter(|(_, failures)| is_lasting(failures));
@@ -127,7 +122,7 @@ impl NodeRefusals {
 
 impl Link {
     /// Its problem with `reason` as the detail. It has a fact unless both ends are known only by their addresses.
-    pub fn diagnosed(&self, obstacle: Obstacle, reason: &str) -> Diagnosed {
+    pub fn diagnosed(&self, obstacle: Obstacle, reason: &str) -> Problem {
         let ends = match obstacle {
             Obstacle::Login | Obstacle::CertificateOfCalled => [&self.caller, &self.called],
             Obstacle::CertificateOfCaller | Obstacle::Permission => [&self.called, &self.caller],
@@ -136,20 +131,18 @@ impl Link {
             Node::Id(id) => Some(*id),
             Node::At(_) => None,
         }));
-        Diagnosed {
-            problem: self.problem(obstacle).with_detail(reason),
-            fact: (!nodes.is_empty()).then(|| {
-                Fact::Refused(Refused {
-                    nodes,
-                    is_to_broker: !self.is_to_controller,
-                    listener: self.listener.clone(),
-                })
-            }),
-        }
+        let mut problem = self.problem(obstacle).with_detail(reason);
+        let refused = Refused {
+            nodes,
+            is_to_broker: !self.is_to_controller,
+            listener: self.listener.clone(),
+        };
+        problem.fact = (!refused.nodes.is_empty()).then_some(Fact::Refused(refused));
+        problem
     }
 
     /// Its text is the same at both ends.
-    pub fn problem(&self, obstacle: Obstacle) -> Problem {
+    fn problem(&self, obstacle: Obstacle) -> Problem {
         let listener = &self.listener;
         let role = if self.is_to_controller {
             "controller"

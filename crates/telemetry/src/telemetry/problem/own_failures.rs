@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::fact::Diagnosed;
+use super::Problem;
 use super::streak::{Pattern, Streak};
 use crate::lock::lock;
 
@@ -15,7 +15,7 @@ use crate::lock::lock;
 const MAX_RESOURCES: usize = 256;
 
 /// The streaks of one activity by resource, each with the problem of its last failure.
-type Resources = BTreeMap<Box<str>, (Streak, Diagnosed)>;
+type Resources = BTreeMap<Box<str>, (Streak, Problem)>;
 
 /// The streaks of a node by activity, such as `replication`. Times are those of the monotonic clock.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ impl OwnFailures {
         activity: &'static str,
         resource: &str,
         pattern: Pattern,
-        problem: impl Into<Diagnosed>,
+        problem: Problem,
         now: Duration,
     ) {
         let mut all = lock(&self.streaks);
@@ -40,7 +40,7 @@ impl OwnFailures {
         let resources = all.entry(activity).or_default();
         if let Some((streak, last)) = resources.get_mut(resource) {
             streak.add(pattern, now);
-            *last = problem.into();
+            *last = problem;
             return;
         }
         if resources.len() >= MAX_RESOURCES {
@@ -50,7 +50,7 @@ impl OwnFailures {
                 resources.remove(&name);
             }
         }
-        resources.insert(resource.into(), (Streak::new(pattern, now), problem.into()));
+        resources.insert(resource.into(), (Streak::new(pattern, now), problem));
     }
 
     /// Whether anything has failed lately. If not, a caller need not name the resource of a success.
@@ -76,7 +76,7 @@ impl OwnFailures {
     }
 
     /// The problems of the lasting streaks. Those with the same kind, subject and text are listed once.
-    pub fn lasting(&self, now: Duration) -> Vec<Diagnosed> {
+    pub fn lasting(&self, now: Duration) -> Vec<Problem> {
         let mut all = lock(&self.streaks);
         all.retain(|_, resources| {
             resources.retain(|_, (streak, _)| !streak.has_ended(now));
@@ -84,11 +84,10 @@ impl OwnFailures {
         });
         self.has_streaks.store(!all.is_empty(), Ordering::Relaxed);
         let mut distinct = BTreeMap::new();
-        for (streak, diagnosed) in all.values().flat_map(BTreeMap::values) {
+        for (streak, problem) in all.values().flat_map(BTreeMap::values) {
             if streak.is_lasting(now) {
-                let problem = &diagnosed.problem;
                 let key = (problem.kind, &problem.subject, &problem.text);
-                distinct.entry(key).or_insert(diagnosed);
+                distinct.entry(key).or_insert(problem);
             }
         }
         distinct.into_values().cloned().collect()
@@ -98,7 +97,7 @@ impl OwnFailures {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::telemetry::problem::{Kind, Problem, Subject};
+    use crate::telemetry::problem::{Kind, Subject};
 
     fn fail(failures: &OwnFailures, resource: &str, second: u64) {
         let problem = Problem::new(Kind::Other, Subject::Node, "it fails");

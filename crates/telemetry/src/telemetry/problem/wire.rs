@@ -5,33 +5,28 @@ use ottla_protocol::declared::ottla_diagnosis::{
 };
 use ottla_protocol::declared::ottla_problems::ListedProblem;
 
-use super::fact::{Diagnosed, Fact, Refused};
+use super::fact::{Fact, Refused};
 use super::{Problem, outsider};
 
 /// The first version with facts.
 pub const WITH_FACTS: i16 = 2;
 
 /// The fields `problems` and `facts` of a response in this version.
-pub fn encode(all: Vec<Diagnosed>, version: i16) -> (Vec<ListedProblem>, Option<Vec<ProblemFact>>) {
-    let mut problems = Vec::new();
-    let mut facts = Vec::new();
-    for (index, diagnosed) in (0..).zip(all) {
-        problems.push(diagnosed.problem.into());
-        facts.extend(diagnosed.fact.map(|fact| encode_fact(index, fact)));
-    }
-    (problems, (version >= WITH_FACTS).then_some(facts))
+pub fn encode(all: Vec<Problem>, version: i16) -> (Vec<ListedProblem>, Option<Vec<ProblemFact>>) {
+    let facts = (0..)
+        .zip(&all)
+        .filter_map(|(index, it)| Some(encode_fact(index, it.fact.clone()?)));
+    let facts = (version >= WITH_FACTS).then(|| facts.collect());
+    (all.into_iter().map(ListedProblem::from).collect(), facts)
 }
 
 /// The problems in these fields of a response of any version.
-pub fn decode(problems: Vec<ListedProblem>, facts: Option<Vec<ProblemFact>>) -> Vec<Diagnosed> {
-    let problems = problems.into_iter().map(Problem::from);
-    let mut all = Vec::from_iter(problems.map(Diagnosed::from));
+pub fn decode(problems: Vec<ListedProblem>, facts: Option<Vec<ProblemFact>>) -> Vec<Problem> {
+    let mut all = Vec::from_iter(problems.into_iter().map(Problem::from));
     for sent in facts.into_iter().flatten() {
         let index = usize::try_from(sent.problem).ok();
-        if let Some(diagnosed) = index.and_then(|index| all.get_mut(index))
-            && let Some(fact) = decode_fact(sent)
-        {
-            diagnosed.fact = Some(fact);
+        if let Some(problem) = index.and_then(|index| all.get_mut(index)) {
+            problem.fact = decode_fact(sent);
         }
     }
     all
@@ -44,12 +39,12 @@ pub fn decode_of_fenced(
     id: i32,
     cluster_id: &str,
     running: &[i32],
-) -> Vec<Diagnosed> {
+) -> Vec<Problem> {
     if answer.node_id != id {
         return Vec::new();
     }
     match outsider::of_other_cluster(&answer, cluster_id, running) {
-        Some(note) => vec![note.into()],
+        Some(note) => vec![note],
         None => decode(answer.problems, answer.facts),
     }
 }
@@ -88,27 +83,26 @@ mod tests {
     use super::*;
     use crate::telemetry::problem::{Kind, Subject};
 
-    fn refused(text: &str, nodes: &[i32], is_to_broker: bool) -> Diagnosed {
-        Diagnosed {
-            problem: Problem::new(Kind::ConnectionsRefused, Subject::Broker(3), text),
+    fn refused(text: &str, nodes: &[i32], is_to_broker: bool) -> Problem {
+        Problem {
             fact: Some(Fact::Refused(Refused {
                 nodes: nodes.to_vec(),
                 is_to_broker,
                 listener: "INNER".to_owned(),
             })),
+            ..Problem::new(Kind::ConnectionsRefused, Subject::Broker(3), text)
         }
     }
 
-    fn invalid(advice: &str) -> Diagnosed {
+    fn invalid(advice: &str) -> Problem {
         let subject = Subject::Listener("INNER".to_owned());
-        Diagnosed {
-            problem: Problem::new(Kind::CertificateInvalid, subject, "it has expired")
-                .with_advice(advice),
+        Problem {
             fact: Some(Fact::InvalidCertificate),
+            ..Problem::new(Kind::CertificateInvalid, subject, "it has expired").with_advice(advice)
         }
     }
 
-    fn sent(all: &[Diagnosed], version: i16) -> Vec<Diagnosed> {
+    fn sent(all: &[Problem], version: i16) -> Vec<Problem> {
         let (problems, facts) = encode(all.to_vec(), version);
         assert_eq!(facts.is_some(), version >= WITH_FACTS);
         decode(problems, facts)
@@ -117,7 +111,7 @@ mod tests {
     #[test]
     fn facts_do_not_depend_on_the_wording() {
         let all = [
-            Problem::new(Kind::DiskFull, Subject::Node, "the disk is full").into(),
+            Problem::new(Kind::DiskFull, Subject::Node, "the disk is full"),
             refused("authentication has failed 7 times", &[3, 1], true),
             refused("the broker 3 on listener INNER is rejected", &[1, 3], false),
             invalid("Renew it."),

@@ -14,7 +14,6 @@ use crate::cli::log_dirs;
 use crate::client::{Client, ClientError, Connection, PATIENCE, check};
 use crate::cluster_health::{Standing, offline_directory};
 use crate::config::Endpoint;
-use crate::telemetry::problem::fact::Diagnosed;
 use crate::telemetry::problem::{Kind, Problem, Subject, wire};
 
 /// How long a broker may take to list its problems.
@@ -34,9 +33,7 @@ pub(super) struct Report {
     pub(super) is_turned_away: bool,
     /// The size of its replicas.
     pub(super) bytes: Option<u64>,
-    /// The problems that it lists.
-    pub(super) listed: Vec<Diagnosed>,
-    /// Those that were found from outside.
+    /// The problems that it lists, or that were found from outside.
     pub(super) problems: Vec<Problem>,
     /// What other brokers have told it about their disks.
     pub(super) absent: Vec<(i32, String)>,
@@ -82,7 +79,7 @@ pub(super) async fn ask_fenced(
     metadata: &MetadataResponse,
     id: i32,
     address: &str,
-) -> Option<Vec<Diagnosed>> {
+) -> Option<Vec<Problem>> {
     let asked = async {
         let connection = client.open_at(&Endpoint::parse(address).ok()?).await.ok()?;
         ask_for_list(&connection).await.ok()
@@ -130,7 +127,7 @@ pub(super) fn turned_away(reason: &str) -> Problem {
 
 impl Report {
     pub(super) fn is_cut_off(&self) -> bool {
-        self.listed.iter().any(|it| it.problem.kind == Kind::CutOff)
+        self.problems.iter().any(|it| it.kind == Kind::CutOff)
     }
 
     async fn add_all(
@@ -173,7 +170,8 @@ impl Report {
             self.versions = controllers.map(|it| (it.node_id, it.release)).collect();
             self.versions.insert(id, answer.release);
             self.is_single_node = answer.is_single_node;
-            self.listed = wire::decode(answer.problems, answer.facts);
+            self.problems
+                .extend(wire::decode(answer.problems, answer.facts));
             self.absent = answer
                 .absent
                 .into_iter()

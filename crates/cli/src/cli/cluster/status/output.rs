@@ -14,16 +14,13 @@ use crate::telemetry::problem::Problem;
 const CONSEQUENCES: usize = 10;
 
 /// Returns whether the cluster is healthy.
-pub(super) fn print(
-    status: &Status,
-    cluster_id: Option<&str>,
-    json: bool,
-    is_verbose: bool,
-) -> std::io::Result<bool> {
+pub(super) fn print(status: &Status, json: bool, is_verbose: bool) -> std::io::Result<bool> {
     let Status {
         cluster,
         brokers,
         versions,
+        cluster_id,
+        ..
     } = status;
     let mut controllers = Table::new(false, &["controller", "address", "state", "lag", "version"]);
     if let Controllers::Active(voters) = &cluster.controllers {
@@ -81,7 +78,7 @@ pub(super) fn print(
     }
     text.extend(shown.iter().map(|it| lines_of(it, is_verbose)));
     let state = if is_healthy { "healthy" } else { "unhealthy" };
-    let id = printable(cluster_id.unwrap_or("-"));
+    let id = printable(cluster_id.as_deref().unwrap_or("-"));
     if !is_verbose && let Some(quiet) = count_quiet(&findings) {
         text += &format!("--verbose also shows {quiet}\n");
     }
