@@ -1,7 +1,7 @@
 //! ApiVersions: the announced versions, and the response to unknown ones.
 
 use bytes::{Buf, BufMut, BytesMut};
-use ottla_broker::handlers::APIS;
+use ottla_handlers::APIS;
 use ottla_protocol::messages::{ApiVersionsRequest, DescribeClusterRequest};
 use ottla_tests::TestBroker;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ottla_broker::clock::{Clock, SystemClock};
-use ottla_broker::security::tls::TrialCertificates;
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_security::tls::TrialCertificates;
 use ottla_protocol::declared::ottla_usage::OttlaUsageRequest;
 use ottla_tests::client::Client;
 use ottla_tests::{TestBroker, records};

@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test panics on unexpected results")]
 
-use ottla_broker::client::{Client, ClientConfig};
-use ottla_broker::config::Endpoint;
+use ottla_client::{Client, ClientConfig};
+use ottla_config::Endpoint;
 use ottla_tests::TestBroker;
 use ottla_tests::node::{Node, eventually};
 

@@ -41,7 +41,7 @@ async fn a_data_directory_is_used_by_one_process() {
             broker.data_dir().display().to_string(),
         ),
     ];
-    let config = ottla_broker::config::BrokerConfig::with_overrides(
+    let config = ottla_config::BrokerConfig::with_overrides(
         properties
             .iter()
             .map(|(key, value)| (key.as_str(), value.as_str())),

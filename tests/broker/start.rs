@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_broker::metadata::format::{METADATA_DIR, feature_records};
-use ottla_broker::metadata::record::MetadataVersion;
-use ottla_broker::metadata::snapshot::{SnapshotId, SnapshotReader, SnapshotWriter};
+use ottla_metadata::format::{METADATA_DIR, feature_records};
+use ottla_metadata::record::MetadataVersion;
+use ottla_metadata::snapshot::{SnapshotId, SnapshotReader, SnapshotWriter};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Timestamp};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;

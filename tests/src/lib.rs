@@ -12,13 +12,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_broker::clock::SystemClock;
-use ottla_broker::config::BrokerConfig;
-use ottla_broker::metadata::image::MetadataImage;
+use ottla_runtime::clock::SystemClock;
+use ottla_config::BrokerConfig;
+use ottla_metadata::image::MetadataImage;
 use ottla_broker::server::RunningBroker;
-use ottla_broker::shutdown::Shutdown;
-use ottla_broker::telemetry::Telemetry;
-use ottla_broker::telemetry::problem::{Problem, Purpose};
+use ottla_runtime::shutdown::Shutdown;
+use ottla_telemetry::Telemetry;
+use ottla_telemetry::problem::{Problem, Purpose};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::AlterClientQuotasRequest;
 use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -223,7 +223,7 @@ impl TestBroker {
         let (config, clock) = (Arc::new(config), Arc::new(SystemClock));
         let telemetry = Arc::new(Telemetry::new(&config, clock.clone()));
         let (fs, shutdown) = (Arc::clone(&self.fs), self.shutdown.clone());
-        let started = RunningBroker::start_on(fs, config, telemetry, clock, shutdown).await;
+        let started = RunningBroker::start_on(fs, config, telemetry, Arc::default(), clock, shutdown).await;
         self.running = Some(started.expect("the broker starts"));
     }
 }

@@ -1,6 +1,7 @@
 //! Nodes in processes of their own, which tests start in any order, pause and kill.
 
-use std::fs::{self, File};
+use std::fs;
+use std::fs::File;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -8,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-use ottla_broker::clock::{Clock, SystemClock};
+use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_storage::platform::PORTABLE_VARIABLE;
 use tempfile::TempDir;
 

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::config::SecurityProtocol;
-use crate::version;
+use ottla_config::SecurityProtocol;
+use ottla_telemetry::version;
 
 /// Properties of a broker that has just started.
 #[derive(Clone, Debug)]

@@ -4,15 +4,16 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
-pub use ottla_cli::cli::exit::Exit;
-use ottla_cli::cli::exit::fail;
-use ottla_cli::cli::node_command::{NewPassword, NodeCommand};
+pub use ottla_cli::exit::Exit;
+use ottla_cli::exit::fail;
+use ottla_cli::node_command::{NewPassword, NodeCommand};
 use ottla_storage::fs::{Fs, OsFs};
 
-use crate::clock::{Clock, SystemClock};
-use crate::config::BrokerConfig;
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_config::BrokerConfig;
 use crate::server::add_user_to_stopped;
 
+pub mod log_dump;
 mod dry_run;
 mod ephemeral;
 mod format;
@@ -23,8 +24,8 @@ mod serve;
 
 /// Parses the command line and runs the command.
 pub fn run() -> ExitCode {
-    crate::version::set_revision(option_env!("OTTLA_REVISION"));
-    ottla_cli::cli::run(run_on_node, |config| Some(dry_run::run(config))).into()
+    ottla_telemetry::version::set_revision(option_env!("OTTLA_REVISION"));
+    ottla_cli::run(run_on_node, |config| Some(dry_run::run(config))).into()
 }
 
 fn run_on_node(command: NodeCommand) -> Exit {
@@ -39,6 +40,7 @@ fn run_on_node(command: NodeCommand) -> Exit {
                 .map_or(Exit::Config, |advice| fail(Exit::Config, &advice)),
             exit => exit,
         },
+        NodeCommand::DumpLog(args) => ottla_cli::log::exit_of(log_dump::run(&args.paths, args.print_data_log, args.json)),
         NodeCommand::Format(args) => format::run(args),
         NodeCommand::ExportMetadata(args) => hand_over::export(&args),
         NodeCommand::ImportMetadata(args) => hand_over::import(&args),

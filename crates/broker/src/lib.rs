@@ -59,45 +59,20 @@
 //! | How does one node show the whole cluster? | `status_page/cluster.rs` asks all brokers with OttlaStatus, `peers.rs` decides how long to wait, and `reports.rs` merges the answers |
 
 mod banner;
-#[doc(hidden)]
-pub mod broker;
 pub mod cli;
-mod client_usage;
-mod faults;
-#[doc(hidden)]
-pub mod handlers;
-#[doc(hidden)]
-pub mod housekeeping;
-#[doc(hidden)]
-pub mod network;
 mod preflight;
-#[doc(hidden)]
-pub mod request;
-mod schema_registry;
 pub mod server;
-mod status_page;
 mod supervisor;
 
-pub use ottla_client::client;
-pub use ottla_config::config;
-#[doc(hidden)]
-pub use ottla_coordinator::{coordinator, share};
-pub use ottla_metadata::metadata;
-#[doc(hidden)]
-pub use ottla_metadata::response_budget;
-#[doc(hidden)]
-pub use ottla_partition::{partition, quota};
-#[doc(hidden)]
-pub use ottla_replication::{cluster, replica};
-pub use ottla_runtime::{clock, shutdown};
-pub use ottla_security::security;
-pub use ottla_telemetry::telemetry;
-#[doc(hidden)]
-pub use status_page::console::fuzzing as console_fuzzing;
 
-use ottla_metadata::cluster_health;
-use ottla_partition::error_code;
-use ottla_replication::mirror;
-use ottla_runtime::{computation, expression, platform};
-use ottla_storage::lock;
-use ottla_telemetry::{memory_limit, version};
+
+
+
+
+
+
+
+
+
+
+

@@ -8,15 +8,13 @@ use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use ottla_config::key_name;
+use ottla_config::{key_name, BrokerConfig, Origin};
 use ottla_storage::log_dir::LOCK_FILE;
-use ottla_storage::meta_properties;
-use ottla_storage::platform::{self, FileSystem as Kind};
+use ottla_storage::{meta_properties, platform};
+use ottla_storage::platform::FileSystem as Kind;
 use ottla_tiering::settings::Location;
 use rustix::fs::{Access, StatVfsMountFlags, access, statvfs};
 use rustix::process::{getegid, geteuid};
-
-use crate::config::{BrokerConfig, Origin};
 
 /// The file system of a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -183,7 +181,7 @@ pub(crate) fn unused_volume(config: &BrokerConfig, volume: &Path) -> Option<Stri
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::load::{Input, load};
+    use ottla_config::load::{Input, load};
 
     fn config(file: &str, variables: &[(&str, &Path)]) -> BrokerConfig {
         let pair = |(name, path): &(&str, &Path)| ((*name).to_owned(), path.display().to_string());

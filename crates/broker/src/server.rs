@@ -1,7 +1,6 @@
 //! Starts a broker part by part and stops it in reverse order.
 
-use std::fmt;
-use std::io;
+use std::{fmt, io};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,27 +8,30 @@ use std::time::Duration;
 use ottla_storage::fs::{Fs, OsFs};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use ottla_node::broker::Broker;
+use ottla_client::ClientConfig;
+use ottla_node::client_usage::ClientUsage;
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_replication::cluster::{JoinError, Membership};
+use ottla_runtime::computation::spawn;
+use ottla_config::{BrokerConfig, SecurityProtocol};
+use ottla_node::housekeeping;
+use ottla_metadata::controller_client::ControllerClient;
+use ottla_metadata::service::MetadataService;
+use ottla_web::schema_registry;
+use ottla_web::schema_registry::BoundRegistry;
+use ottla_security::tls::SslContexts;
+use ottla_runtime::shutdown::Shutdown;
+use ottla_telemetry::{BrokerState, Telemetry};
+use ottla_web::listener::Site;
 
-use crate::broker::Broker;
-use crate::client::ClientConfig;
-use crate::client_usage::ClientUsage;
-use crate::clock::{Clock, SystemClock};
-use crate::cluster::{JoinError, Membership};
-use crate::computation::spawn;
-use crate::config::{BrokerConfig, SecurityProtocol};
-use crate::housekeeping;
-use crate::metadata::controller_client::ControllerClient;
-use crate::metadata::service::MetadataService;
-use crate::schema_registry::{self, BoundRegistry};
-use crate::security::tls::SslContexts;
-use crate::shutdown::Shutdown;
-use crate::telemetry::{BrokerState, Telemetry};
 use listeners::{BoundAddress, BoundListeners, bind_listeners, bound_addresses, explaining_wait};
 use opening::Opening;
 use startup::Recovered;
 use startup_topics::StartupTopics;
 use voter::RunningVoter;
 
+mod web_host;
 mod acl_authorizer;
 mod backup;
 mod catch_up;
@@ -96,6 +98,7 @@ pub struct RunningBroker {
     voter: Option<RunningVoter>,
     shutdown: Shutdown,
     is_new: bool,
+    site: Arc<Site>,
 }
 
 /// What the stop of a broker waits for.
@@ -121,7 +124,7 @@ impl RunningBroker {
     pub async fn start(config: BrokerConfig) -> Result<Self, StartError> {
         let (config, clock) = (Arc::new(config), Arc::new(SystemClock));
         let telemetry = Arc::new(Telemetry::new(&config, clock.clone()));
-        Self::start_on(Arc::new(OsFs), config, telemetry, clock, Shutdown::new()).await
+        Self::start_on(Arc::new(OsFs), config, telemetry, Arc::default(), clock, Shutdown::new()).await
     }
 
     /// Start a broker on the file system `fs`. It stops when `shutdown` is requested; call [`Self::stop`] then.
@@ -132,10 +135,11 @@ impl RunningBroker {
         fs: Arc<dyn Fs>,
         config: Arc<BrokerConfig>,
         telemetry: Arc<Telemetry>,
+        site: Arc<Site>,
         clock: Arc<dyn Clock>,
         shutdown: Shutdown,
     ) -> Result<Self, StartError> {
-        crate::version::set_revision(option_env!("OTTLA_REVISION"));
+        ottla_telemetry::version::set_revision(option_env!("OTTLA_REVISION"));
         telemetry.set_state(BrokerState::Starting);
         check_settings(&*fs, &config).await?;
         let (mut listeners, controller_listeners) = bind_listeners(&config).await?;
@@ -154,6 +158,7 @@ impl RunningBroker {
             config: &config,
             clock: &clock,
             telemetry: &telemetry,
+            site: &site,
             usage: &usage,
             shutdown: &shutdown,
         };
@@ -185,6 +190,11 @@ impl RunningBroker {
         }
     }
 
+    /// What this broker adds to an HTTP listener.
+    pub fn site(&self) -> &Arc<Site> {
+&self.site
+}
+
     fn without_broker(
         opening: &Opening<'_>,
         voter: &RunningVoter,
@@ -204,6 +214,7 @@ impl RunningBroker {
             certificates: Arc::clone(&voter.certificates),
             addresses: Vec::new(),
             registry_url: None,
+            site: Arc::clone(opening.site),
             loaded: watch::channel(true).1,
             tasks: None,
             voter: None,
@@ -248,7 +259,7 @@ impl RunningBroker {
                 &network.signing_keys,
             )
         });
-        startup::start_monitoring(
+        let pages = startup::start_monitoring(
             &broker,
             other_brokers.clone(),
             to_controllers,
@@ -257,6 +268,7 @@ impl RunningBroker {
             &addresses,
             schemas,
         );
+        pages.mount(&broker, other_brokers.clone(), &network.signing_keys, opening.site);
         certificates.watch(&broker.shutdown);
         network.signing_keys.watch(&broker.shutdown).await;
         warnings::register(&broker);
@@ -300,6 +312,7 @@ impl RunningBroker {
             certificates,
             addresses,
             registry_url,
+            site: Arc::clone(opening.site),
             loaded,
             tasks: Some(BrokerTasks { loading, metadata }),
             voter: None,

@@ -9,9 +9,8 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
-
-use crate::computation::spawn;
-use crate::platform;
+use ottla_runtime::computation::spawn;
+use ottla_runtime::platform;
 
 /// Interval at which a long start or shutdown extends the supervisor's timeout, each time to three intervals from then.
 const EXTEND_INTERVAL: Duration = Duration::from_secs(20);

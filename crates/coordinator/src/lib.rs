@@ -29,15 +29,14 @@
 //! | Which topics does a regular expression match? | `coordinator/group/consumer/subscription.rs`; the handler sends the client's permissions along as a `TopicAccess` |
 //! | Which offset commits are accepted? | `coordinator/group/offset_commit.rs` |
 
-#[doc(hidden)]
-pub mod coordinator;
-#[doc(hidden)]
+pub mod share_partition;
+pub mod group;
+pub mod internal_topic;
+pub mod loader;
+pub mod record;
+pub mod runtime;
+pub mod shard;
 pub mod share;
-
-use ottla_client::client;
-use ottla_config::config;
-use ottla_metadata::{metadata, response_budget};
-use ottla_partition::{error_code, partition};
-use ottla_runtime::{clock, computation, expression, shutdown};
-use ottla_storage::lock;
-use ottla_telemetry::{memory_limit, telemetry};
+pub mod share_progress;
+pub mod topic_client;
+pub mod transaction;

@@ -12,8 +12,7 @@ mod error;
 mod proxy;
 mod stream;
 
-use ottla_runtime::platform;
-use ottla_storage::lock;
+
 
 pub use client::{Client, read_body};
 pub use error::Error;

@@ -35,15 +35,39 @@
 //! | When does a leader doubt that it still leads? | `metadata/lease.rs` |
 //! | When is a cluster healthy? | `assess` in `cluster_health.rs`; `causes.rs` beside it sorts the findings by cause, and `impact.rs` says whether clients are affected |
 
-#[doc(hidden)]
-pub mod cluster_health;
-pub mod metadata;
-#[doc(hidden)]
-pub mod planner;
-#[doc(hidden)]
+pub mod api_error;
+pub mod restore;
+pub mod expired_records;
 pub mod response_budget;
+pub mod features;
+pub mod batch_file;
+pub mod broker_epoch;
+pub mod cache;
+pub mod changes;
+pub mod controller_client;
+pub mod deleted_topic;
+pub mod delta;
+pub mod dump;
+pub mod error;
+pub mod format;
+pub mod group_acls;
+pub mod image;
+pub mod incarnation;
+pub mod internal_topic;
+pub mod kafka_release;
+pub mod lease;
+pub mod loader;
+pub mod metadata_publisher;
+pub mod producer_id_manager;
+pub mod quorum;
+pub mod quorum_state;
+pub mod raft_batch;
+pub mod random_id;
+pub mod record;
+pub mod replication_settings;
+pub mod schema_topic;
+pub mod service;
+pub mod snapshot;
+pub mod tier_metadata;
+pub mod topic_validation;
 
-use ottla_config::config;
-use ottla_runtime::{clock, computation, platform};
-use ottla_storage::lock;
-use ottla_telemetry::{memory_limit, telemetry};

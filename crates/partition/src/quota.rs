@@ -17,13 +17,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-
-use crate::clock::Clock;
-use crate::config::QuotaSettings;
-use crate::lock::lock;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::metadata_publisher::MetadataPublisher;
+use ottla_runtime::clock::Clock;
+use ottla_config::QuotaSettings;
+use ottla_storage::lock::lock;
+use ottla_metadata::delta::MetadataDelta;
+use ottla_metadata::image::MetadataImage;
+use ottla_metadata::metadata_publisher::MetadataPublisher;
 
 pub mod entity;
 mod metrics;

@@ -227,14 +227,12 @@ pub fn encode_request<R: Request>(
 
 /// The tagged field of a request header with which a node of a cluster says that it is no client. No library for
 /// clients sets it, and Apache Kafka skips it.
-#[doc(hidden)]
 pub const NODE_TAG: i32 = 10_000;
 
 /// As [`encode_request`], with [`NODE_TAG`]. The version must be a flexible one.
 ///
 /// # Errors
 /// The request cannot be encoded in this version.
-#[doc(hidden)]
 pub fn encode_request_of_node<R: Request>(
     version: i16,
     correlation_id: i32,

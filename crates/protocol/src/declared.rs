@@ -17,17 +17,13 @@ pub mod delete_share_group_state;
 pub mod describe_log_dirs;
 pub mod describe_share_group_offsets;
 pub mod initialize_share_group_state;
-#[doc(hidden)]
 pub mod ottla_diagnosis;
-#[doc(hidden)]
 pub mod ottla_disks;
 pub mod ottla_events;
 pub mod ottla_health;
 pub mod ottla_lag;
 pub mod ottla_mirror;
-#[doc(hidden)]
 pub mod ottla_missing_dirs;
-#[doc(hidden)]
 pub mod ottla_open_transactions;
 pub mod ottla_presence;
 pub mod ottla_problems;

@@ -4,6 +4,7 @@
 //! are re-exported as [`messages`]; our own and some of Kafka's are [`declared`] here. Requests from the network are
 //! checked by [`guard`] before they are decoded, so that a wrong count cannot exhaust the memory.
 
+pub mod group_type;
 pub mod api;
 pub mod compression;
 pub mod declared;
@@ -16,16 +17,13 @@ pub mod ids;
 mod legacy;
 pub mod list_offsets_v0;
 pub mod murmur2;
-#[doc(hidden)]
 pub mod partitioner;
 pub mod produce_request;
 pub mod produce_response;
 pub mod record;
-#[doc(hidden)]
 pub mod replica_fields;
 pub mod schema;
 pub mod share_fetch_frame;
-#[doc(hidden)]
 pub mod synced_offset;
 pub mod testing;
 mod untagged;

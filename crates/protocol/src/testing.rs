@@ -5,10 +5,9 @@
 
 mod corpus;
 mod random;
-mod seeds;
-mod skip;
+pub mod seeds;
+pub mod skip;
 
-#[doc(hidden)]
 pub use corpus::add_to_corpus;
 pub use random::Random;
 pub use seeds::{Seeds, is_default_run, rounds, seed, seeds};

@@ -23,16 +23,13 @@ use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason, LinearizableReadError, RaftError};
 use openraft::impls::ProgressResponder;
-use openraft::{
-    ChangeMembers, Config, Instant as _, Precondition, RaftMetrics, ReadPolicy, ServerState,
-    SnapshotPolicy,
-};
+use openraft::{ChangeMembers, Config, Instant as _, Precondition, RaftMetrics, ReadPolicy, ServerState, SnapshotPolicy};
 use tokio::time::Instant;
+use ottla_storage::lock::lock;
 
 use crate::formation::changes::Change;
 use crate::formation::view::{Progress, View};
 use crate::limits::{BATCH_LEN, MAX_LIST_LEN};
-use crate::lock::lock;
 use crate::member::{Group, MemberId};
 use crate::quorum::ChangeError;
 use crate::raft_types::{LeaderId, LogId, Proposal, Types};

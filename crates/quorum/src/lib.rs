@@ -45,7 +45,6 @@
 mod codec;
 mod engine;
 mod formation;
-#[doc(hidden)]
 pub mod fuzzing;
 pub mod limits;
 mod member;
@@ -63,16 +62,14 @@ mod tests;
 mod transport;
 mod voter;
 
-use ottla_storage::lock;
+
 
 pub use member::{Contact, Group, MemberId, Peer};
-#[doc(hidden)]
 pub use offline::{Contents, contents};
 pub use offline::{Summary, inspect, recover};
 pub use problem::Problem;
 pub use quorum::{ChangeError, NotLeader, ProposeError, Quorum, TransferError};
 pub use settings::{Elections, Settings};
-#[doc(hidden)]
 pub use state_machine::KafkaLog;
 pub use state_machine::{Founded, Origin, SnapshotWriter, StateMachine};
 pub use status::{Mandate, MemberStatus, Phase, State, Status};

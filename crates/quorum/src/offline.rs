@@ -34,7 +34,6 @@ pub fn inspect(fs: Arc<dyn Fs>, dir: &Path) -> Result<Option<Summary>, StoreErro
 }
 
 /// The state that the Raft files of a voter lead to, if all their entries are committed.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Contents {
     /// The name of the state machine's snapshot.
@@ -46,7 +45,6 @@ pub struct Contents {
 }
 
 /// As [`inspect`], with the entries. `None` if the member has no snapshot yet.
-#[doc(hidden)]
 pub fn contents(fs: Arc<dyn Fs>, dir: &Path) -> Result<Option<Contents>, StoreError> {
     let store = Store::read(fs, dir, OpenMode::Read)?;
     let Some((store, snapshot)) = store.as_ref().and_then(|it| Some((it, it.snapshot()?))) else {

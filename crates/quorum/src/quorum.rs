@@ -22,13 +22,11 @@ pub trait Quorum: Send + Sync {
     fn status(&self) -> Status;
 
     /// The members that run, but refuse the messages of this leader, with their reasons. Empty on a follower.
-    #[doc(hidden)]
     fn refusals(&self) -> Vec<(BrokerId, String)> {
         Vec::new()
     }
 
     /// The nodes that keep trying to join with the node id of a running member. Only the leader knows them.
-    #[doc(hidden)]
     fn duplicates(&self) -> Vec<Peer> {
         Vec::new()
     }

@@ -37,7 +37,6 @@ impl Origin {
 }
 
 /// The metadata log that a controller of Apache Kafka has left in the data directories.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KafkaLog {
     pub cluster_id: String,
@@ -84,13 +83,11 @@ pub trait StateMachine: Send {
     fn origin(&mut self) -> io::Result<Origin>;
 
     /// The log of Kafka's that this node offers for the beginning of the quorum.
-    #[doc(hidden)]
     fn kafka_log(&self) -> Option<KafkaLog> {
         None
     }
 
     /// That log is the longest, and no controller of Kafka's has seen a later epoch than this. [`Self::found`] follows.
-    #[doc(hidden)]
     fn take_over(&mut self, _epoch: u32) -> io::Result<()> {
         Ok(())
     }

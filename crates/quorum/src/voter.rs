@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex};
 use ottla_storage::Fs;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
+use ottla_storage::lock::lock;
 
 use self::duplicates::Duplicates;
 use crate::engine::Engine;
@@ -21,7 +22,6 @@ use crate::engine::peers::Peers;
 use crate::formation::assessment::assess;
 use crate::formation::report::{Answer, Joined, Report, Standing};
 use crate::formation::view::View;
-use crate::lock::lock;
 use crate::member::{MemberId, Peer};
 use crate::problem::Problem;
 use crate::quorum::Quorum;

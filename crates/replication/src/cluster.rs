@@ -25,10 +25,8 @@ mod registration_tracker;
 mod remote_controller;
 mod status;
 
-#[doc(hidden)]
 pub use disk_reporter::DiskReporter;
 pub use lifecycle::manager::{DirectoryStates, ReadDirectories};
 pub use member::{ClusterMember, JoinError, Joining, Membership, find_cluster_id};
-#[doc(hidden)]
 pub use raft_transport::CallFailure;
 pub use raft_transport::RaftTransport;

@@ -25,18 +25,8 @@
 //! |---|---|
 //! | When does a mirror stop? | `mirror/cursor.rs` compares its log with the source; `mirror/router.rs` compares the ids of cluster and topic |
 
-#[doc(hidden)]
 pub mod cluster;
-#[doc(hidden)]
 pub mod mirror;
-#[doc(hidden)]
 pub mod replica;
 
-use ottla_client::client;
-use ottla_config::config;
-use ottla_coordinator::{coordinator, share};
-use ottla_metadata::{metadata, response_budget};
-use ottla_partition::partition;
-use ottla_runtime::{clock, computation, shutdown};
-use ottla_storage::lock;
-use ottla_telemetry::telemetry;
+

@@ -22,35 +22,27 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_protocol::declared::ottla_mirror::{MirrorSync, OttlaMirrorRequest, OttlaMirrorResponse};
-
-use crate::computation::spawn;
-use crate::lock::lock;
-use crate::telemetry::{Collect, Page, Telemetry};
+use ottla_runtime::computation::spawn;
+use ottla_storage::lock::lock;
+use ottla_telemetry::{Collect, Page, Telemetry};
 pub use dependencies::Dependencies;
 use source::Source;
 
-pub mod batches;
 mod catch_up;
-pub mod comparison;
 mod cursor;
 mod dependencies;
 mod fetcher;
 mod fetcher_task;
-pub mod group_mismatch;
 mod group_watch;
-pub mod new_mirrors;
 mod open_transactions;
 mod progress;
 mod rate_limit;
 pub mod report;
 mod router;
 mod source;
-pub mod source_group;
-pub mod source_topic;
 mod sync;
 #[cfg(test)]
 mod tests;
-pub mod topic_settings;
 
 /// The mirrors of this broker.
 pub struct Mirrors {
@@ -125,7 +117,7 @@ impl Mirrors {
                 sync = sync::before_promotion(&self.broker, source, &request.sync).await
             }
             None if request.sync.is_empty() => {}
-            None => sync.problems.push(report::unconfigured(
+            None => sync.problems.push(ottla_client::mirror::state::unconfigured(
                 self.broker.metadata.node_id().0,
                 &request.source,
             )),

@@ -1,7 +1,7 @@
 //! Replication from other brokers: fetches the records of partitions that this broker follows, and asks the controller for
 //! changes of the ISR of those that it leads.
 //!
-//! The partitions decide what they need, and say so in [`ReplicaEvent`](crate::partition::replication::ReplicaEvent)s.
+//! The partitions decide what they need, and say so in [`ReplicaEvent`](ottla_partition::replication::ReplicaEvent)s.
 //! [`Fetcher`](fetcher::Fetcher) and [`AlterPartitionManager`](alter_partition_manager::AlterPartitionManager) turn these
 //! into requests and handle the responses, without any I/O of their own but that of the logs. The tests run whole clusters
 //! of them in a simulation.
@@ -13,7 +13,6 @@ pub mod fetcher_manager;
 mod fetcher_task;
 pub mod health_exchange;
 mod patience;
-#[doc(hidden)]
 pub mod removed_replicas;
 pub mod repair;
 

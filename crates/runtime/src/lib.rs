@@ -12,14 +12,10 @@
 //! | `logging` | the macros with which the crates write to the log |
 
 pub mod clock;
-#[doc(hidden)]
 pub mod computation;
-#[doc(hidden)]
 pub mod expression;
-#[doc(hidden)]
 pub mod logging;
-#[doc(hidden)]
 pub mod platform;
 pub mod shutdown;
 
-use ottla_storage::lock;
+

@@ -49,14 +49,12 @@ impl Shutdown {
     }
 
     /// Requests a shutdown that is no failure, so that no supervisor starts the node again.
-    #[doc(hidden)]
     pub fn request_as_planned(&self) {
         self.is_planned.store(true, Ordering::Release);
         self.request();
     }
 
     /// Whether [`Self::request_as_planned`] was called.
-    #[doc(hidden)]
     pub fn is_planned(&self) -> bool {
         self.is_planned.load(Ordering::Acquire)
     }

@@ -1,10 +1,12 @@
 //! Who may connect, and what they may do: TLS, SASL, principals and ACLs. The HTTP client is here as well, because
 //! logins with OAuth need it.
 
-pub mod security;
+pub mod authorizer;
+pub mod http_get;
+mod java_regex;
+pub mod principal;
+pub mod sasl;
+pub mod tls;
 
-use ottla_config::config;
-use ottla_metadata::metadata;
-use ottla_runtime::{clock, computation, shutdown};
-use ottla_storage::lock;
-use ottla_telemetry::{telemetry, version};
+pub use authorizer::{Authorizer, Decision, Operation, Resource, ResourceType, Subject};
+pub use principal::Principal;

@@ -36,7 +36,7 @@ mod leave_out;
 mod manifest;
 mod prune;
 pub mod read_only_tier;
-mod replace;
+pub mod replace;
 pub mod restored;
 mod socket;
 pub mod staging;

@@ -50,7 +50,6 @@ pub enum OpenError {
 
 impl OpenError {
     /// Whether a segment has bytes that are no batch of any format.
-    #[doc(hidden)]
     pub fn has_corrupt_batch(&self) -> bool {
         matches!(self, Self::Corrupt { path, .. } if path.extension().is_some_and(|it| it == "log"))
     }

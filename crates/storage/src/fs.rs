@@ -180,21 +180,17 @@ pub trait File: Send + Sync {
         Ok(())
     }
     /// Note that a scan of batch headers has read these bytes from disk.
-    #[doc(hidden)]
     fn note_loaded(&self, _bytes: Range<u64>) {}
     /// Whether the latest such scans have loaded any of these bytes, which are about to be sent. They are in the page cache,
     /// but only because of this reader. They and all before them are then forgotten.
-    #[doc(hidden)]
     fn take_loaded(&self, _bytes: Range<u64>) -> bool {
         false
     }
     /// Read an extended attribute into `value`, and return its length. Fails if the file has none that fits.
-    #[doc(hidden)]
     fn read_attribute(&self, _name: &str, _value: &mut [u8]) -> io::Result<usize> {
         Err(io::ErrorKind::Unsupported.into())
     }
     /// Set an extended attribute. A power failure may bring back its earlier value, even after [`Self::sync_data`].
-    #[doc(hidden)]
     fn write_attribute(&self, _name: &str, _value: &[u8]) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }

@@ -64,11 +64,9 @@ pub mod fs;
 pub mod inspect;
 mod journal;
 pub mod kafka_barrier;
-#[doc(hidden)]
 pub mod lock;
 mod log;
 pub mod log_dir;
-#[doc(hidden)]
 pub mod own_files;
 pub mod platform;
 pub mod scrub;

@@ -2,7 +2,6 @@
 
 use std::sync::{LockResult, Mutex, MutexGuard, PoisonError, TryLockError};
 
-#[doc(hidden)]
 pub mod order;
 
 /// Locks `mutex`, even if a thread has panicked while it held the lock. Only for data that is consistent after each

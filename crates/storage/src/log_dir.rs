@@ -17,7 +17,6 @@ use crate::fs::{
 use crate::kafka_barrier::KafkaBarrier;
 use crate::log_dir::meta_properties::{FILE_NAME, MetaProperties, MetaPropertiesError, Version};
 
-#[doc(hidden)]
 pub mod known_dirs;
 pub mod log_manager;
 pub mod meta_properties;
@@ -118,7 +117,6 @@ impl LogDir {
     }
 
     /// Keep `other` locked for as long as this directory is.
-    #[doc(hidden)]
     pub fn keep_locked(&mut self, other: Self) {
         self.locks.extend(other.locks);
     }
@@ -134,20 +132,17 @@ impl LogDir {
     }
 
     /// Whether a broker with ZooKeeper has formatted the directory. It may have been migrated to KRaft since.
-    #[doc(hidden)]
     pub fn began_with_zookeeper(&self) -> bool {
         self.meta_version == Version::V0
     }
 
     /// The `meta.properties` that is at the path now. It differs from [`Self::meta`] if another disk was mounted there.
-    #[doc(hidden)]
     pub fn read_meta_again(&self) -> Result<Option<MetaProperties>, LogDirError> {
         Ok(read_meta(&*self.fs, &self.path)?.map(|(meta, _)| meta))
     }
 
     /// If the disk is nearly full, free what failed preallocations have left behind the ends of segments. No log of the
     /// directory may be open.
-    #[doc(hidden)]
     pub fn free_unused_space(&self) {
         crate::log::unused_space::free_in_data_dir(&*self.fs, &self.path);
     }

@@ -15,7 +15,6 @@ use nix::sys::resource::{Resource, getrlimit};
 
 /// Bytes that a thread requests from the disk at a time, which cloud volumes count as one operation. The kernel's own
 /// read-ahead starts small in each file, and would use up a volume's IOPS before its bandwidth.
-#[doc(hidden)]
 pub const DISK_READ: u64 = 256 * 1024;
 
 #[cfg(target_os = "linux")]
@@ -31,7 +30,6 @@ pub(crate) const HUGE_PAGE: usize = 2 << 20;
 pub(crate) type Memory = Box<dyn DerefMut<Target = [u8]> + Send>;
 
 /// How many descriptors this process may have. An operator can change that with `prlimit` while it runs.
-#[doc(hidden)]
 pub fn descriptor_limit() -> usize {
     getrlimit(Resource::RLIMIT_NOFILE).map_or(usize::MAX, |(soft, _)| {
         usize::try_from(soft).unwrap_or(usize::MAX)
@@ -95,7 +93,6 @@ pub trait Platform: Sync {
 
     /// Start reading `len` bytes at position `at` in as few requests as possible, if the system can. It may ignore what
     /// exceeds [`DISK_READ`].
-    #[doc(hidden)]
     fn prefetch(&self, _file: BorrowedFd<'_>, _at: u64, _len: u64) {}
 
     /// Preallocate disk space without changing the length of the file, on file systems that gain from it.

@@ -12,7 +12,7 @@
 
 mod copies;
 mod damage;
-mod mend;
+pub mod mend;
 mod walk;
 mod window;
 
@@ -246,7 +246,6 @@ impl LogManager {
     ///
     /// # Errors
     /// A file cannot be changed.
-    #[doc(hidden)]
     pub fn backdate_scrub_checkpoint(&self, written: Timestamp) -> io::Result<()> {
         for (dir, failure) in self.dirs().zip(self.dir_failures()) {
             if failure.error().is_none() {

@@ -9,11 +9,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::clock::{Clock, SystemClock};
-use crate::config::state_budget::{BudgetShare, Urgency};
-use crate::lock::lock;
-use crate::telemetry::log::Repeats;
-use crate::telemetry::{LimitUsage, Page};
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_config::state_budget::{BudgetShare, Urgency};
+use ottla_storage::lock::lock;
+
+use crate::log::Repeats;
+use crate::{LimitUsage, Page};
 
 /// Time between two log lines about the same limit, ms.
 const WARN_EVERY_MS: i64 = 10_000;
@@ -71,7 +72,6 @@ impl MemoryLimit {
     }
 
     /// As [`Self::new`], for a kind whose size somebody else measures for the budget.
-    #[doc(hidden)]
     pub fn measured_within(
         share: Option<BudgetShare>,
         what: &'static str,
@@ -152,7 +152,6 @@ impl MemoryLimit {
     }
 
     /// How many bytes of the node's budget this kind may use in all.
-    #[doc(hidden)]
     pub fn left_by_others(&self, urgency: Urgency) -> usize {
         (self.share.as_ref()).map_or(usize::MAX, |share| share.ceiling(urgency))
     }
@@ -261,8 +260,8 @@ pub fn shortened(name: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::BrokerConfig;
-    use crate::config::state_budget::StateKind;
+    use ottla_config::BrokerConfig;
+    use ottla_config::state_budget::StateKind;
 
     #[test]
     fn the_last_quarter_is_for_existing_entries() {

@@ -19,10 +19,10 @@ use std::time::Duration;
 
 use ottla_storage::{File, platform};
 use uuid::Uuid;
+use ottla_storage::lock::lock;
 
 use crate::counters::Counters;
 use crate::host::Clock;
-use crate::lock::lock;
 use crate::object_key::ObjectKind;
 use crate::pool::Pool;
 use crate::remote_object::RemoteObject;

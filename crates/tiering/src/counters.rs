@@ -4,7 +4,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::lock::lock;
+use ottla_storage::lock::lock;
+
 use crate::store::StoreError;
 
 /// How often failed reads are logged, and how long one is reported.

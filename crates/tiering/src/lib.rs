@@ -39,7 +39,7 @@ mod throttle;
 pub mod tier;
 pub mod verify;
 
-use ottla_storage::lock;
+
 
 pub use host::{Clock, Host, MetadataTopic, Replica};
 pub use manager::RemoteLogManager;

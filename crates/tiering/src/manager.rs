@@ -20,11 +20,11 @@ use std::time::Duration;
 
 use ottla_protocol::ids::LeaderEpoch;
 use ottla_storage::PartitionLog;
+use ottla_storage::lock::{lock, unpoisoned};
 
 use self::retention::FirstBatch;
 use crate::catalog::RemoteSegments;
 use crate::host::{Host, Replica};
-use crate::lock::{lock, unpoisoned};
 use crate::metadata_log::MetadataLog;
 use crate::policy::Policy;
 use crate::pool::Pool;

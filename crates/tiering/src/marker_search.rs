@@ -10,8 +10,7 @@ use std::sync::Mutex;
 use ottla_protocol::ids::{Offset, ProducerId};
 use ottla_protocol::record::{BatchHeader, EndTxnMarker};
 use ottla_storage::VisitBatch;
-
-use crate::lock::lock;
+use ottla_storage::lock::lock;
 
 /// A segment keeps this many searches besides those of its last read.
 const KEPT: usize = 64;

@@ -9,9 +9,9 @@ use ottla_protocol::ids::{Offset, TopicId};
 use ottla_protocol::record::StoredRecords;
 use ottla_protocol::record::batch::HEADER_LEN;
 use ottla_protocol::record::stored::split_stored;
+use ottla_storage::lock::lock;
 
 use crate::host::MetadataTopic;
-use crate::lock::lock;
 use crate::record::{MetadataRecord, TOPIC};
 use crate::segment::PartitionId;
 use crate::tier::Tier;

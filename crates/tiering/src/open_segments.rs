@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use ottla_storage::DetachedSegment;
 use uuid::Uuid;
+use ottla_storage::lock::lock;
 
 use crate::chunk_cache::{Blocked, ChunkCache, FAILED_FOR, RETRY_AFTER, add_waker};
 use crate::counters::Counters;
 use crate::host::Clock;
-use crate::lock::lock;
 use crate::marker_search::KeptSearches;
 use crate::segment::RemoteSegment;
 use crate::segment_objects::SegmentObjects;

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread::JoinHandle;
 
-use crate::lock::{lock, unpoisoned};
+use ottla_storage::lock::{lock, unpoisoned};
 
 type Job = Box<dyn FnOnce() + Send>;
 

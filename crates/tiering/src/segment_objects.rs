@@ -3,7 +3,8 @@
 //! A file either reads from the [cache](crate::chunk_cache) and fails with [`Missing`] where that has nothing, or it
 //! waits for the store and keeps only its last download in memory.
 
-use std::io::{self, IoSlice};
+use std::io;
+use std::io::IoSlice;
 use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
@@ -11,9 +12,9 @@ use std::sync::{Arc, Mutex};
 
 use ottla_storage::fs::Source;
 use ottla_storage::{DetachedSegment, File, SegmentFiles};
+use ottla_storage::lock::lock;
 
 use crate::chunk_cache::ChunkCache;
-use crate::lock::lock;
 use crate::manifest::{MAX_MANIFEST, Manifest, SegmentIndexes};
 use crate::object_key::{ObjectKind, object_key};
 use crate::remote_object::RemoteObject;

@@ -4,7 +4,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use crate::lock::lock;
+use ottla_storage::lock::lock;
 
 /// The limit of one direction.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use crate::catalog::{Catalog, RemoteSegments};
 use crate::chunk_cache::ChunkCache;
 pub use crate::counters::Counters;
 use crate::host::Clock;
-use crate::lock::unpoisoned;
+use ottla_storage::lock::unpoisoned;
 use crate::open_segments::OpenSegments;
 use crate::segment::PartitionId;
 use crate::settings::Settings;

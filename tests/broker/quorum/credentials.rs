@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use ottla_broker::clock::{Clock, SystemClock};
-use ottla_broker::security::tls::TrialCertificates;
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_security::tls::TrialCertificates;
 use ottla_tests::node::{Node, eventually};
 
 use super::{OTTLA, create, has, healthy, start, write};

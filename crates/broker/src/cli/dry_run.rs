@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::thread;
 
-use crate::computation::spawn;
-use crate::config::BrokerConfig;
+use ottla_runtime::computation::spawn;
+use ottla_config::BrokerConfig;
+
 use crate::{preflight, server};
 
 /// Returns what `ottla serve` would end with on this node.

@@ -1,21 +1,20 @@
 //! `ottla serve --ephemeral`: a broker for a test, whose data is removed when it stops.
 
-use std::fs;
-use std::io;
+use std::{fs, io};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, raise};
-use ottla_cli::cli::load::{self, LoadedConfig};
-use ottla_cli::cli::node_command::ServeArgs;
+use ottla_cli::load;
+use ottla_cli::load::LoadedConfig;
+use ottla_cli::node_command::ServeArgs;
 use ottla_storage::fs::{Fs, LockGuard, OsFs};
 use ottla_storage::log_dir::{LOCK_FILE, in_use};
 use tempfile::TempDir;
-
-use crate::faults::link;
-use crate::platform;
-use crate::telemetry::disk::Space;
+use ottla_node::faults::link;
+use ottla_runtime::platform;
+use ottla_telemetry::disk::Space;
 
 /// Where the clients and the status page of a broker without settings are.
 const USUAL_PORT: u16 = 9092;

@@ -6,20 +6,18 @@ use std::fmt::Write;
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_cli::cli::exit::{Exit, fail};
-use ottla_cli::cli::node_command::{ConfigArgs, ExportArgs, ImportArgs, voter};
-use ottla_cli::cli::printable::printable;
-use ottla_cli::cli::{data_owner, load, print};
+use ottla_cli::exit::{Exit, fail};
+use ottla_cli::node_command::{ConfigArgs, ExportArgs, ImportArgs, voter};
+use ottla_cli::printable::printable;
+use ottla_cli::{data_owner, load, print};
 use ottla_storage::fs::{Fs, OsFs};
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_config::BrokerConfig;
+use ottla_metadata::format::METADATA_DIR;
 
 use super::serve;
-use crate::clock::{Clock, SystemClock};
-use crate::config::BrokerConfig;
-use crate::metadata::format::METADATA_DIR;
-use crate::server::{
-    self, CONTROLLER_PROPERTIES, HandOverError, HandedBack, NewController, export_metadata,
-    import_metadata, make_standalone,
-};
+use crate::server;
+use crate::server::{CONTROLLER_PROPERTIES, HandOverError, HandedBack, NewController, export_metadata, import_metadata, make_standalone};
 
 /// Imports the metadata and prints what to do next.
 pub(super) fn import(args: &ImportArgs) -> Exit {

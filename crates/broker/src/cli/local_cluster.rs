@@ -1,22 +1,23 @@
 //! `ottla serve --ephemeral` with `--nodes` or `--faults`: nodes on loopback for a trial or a test. Each node is a
 //! process of its own, so that it can be killed. This process owns their directories and ports, so that they can return.
 
-use std::io::{self, IsTerminal, Write};
+use std::io;
+use std::io::{IsTerminal, Write};
 use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::future::{join_all, try_join_all};
 use nix::sys::signal::Signal;
-use ottla_cli::cli::connect::{CommandError, conclude, notice};
-use ottla_cli::cli::fault;
-use ottla_cli::cli::node_command::ServeArgs;
+use ottla_cli::connect::{CommandError, conclude, notice};
+use ottla_cli::fault;
+use ottla_cli::node_command::ServeArgs;
 use serde_json::{Value, json};
 use tokio::sync::watch;
+use ottla_runtime::computation::spawn;
+use ottla_node::faults::rules::Rules;
+use ottla_runtime::shutdown::{Shutdown, Signals};
 
 use super::{Exit, ephemeral};
-use crate::computation::spawn;
-use crate::faults::rules::Rules;
-use crate::shutdown::{Shutdown, Signals};
 use control::Control;
 use node::Node;
 

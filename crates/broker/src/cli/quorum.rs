@@ -1,10 +1,10 @@
 //! The commands of `ottla quorum` that work on the directories of a stopped node.
 
-use ottla_cli::cli::node_command::{ConfigArgs, OpenTransactions};
+use ottla_cli::node_command::{ConfigArgs, OpenTransactions};
+use ottla_runtime::clock::{Clock, SystemClock};
 
 use super::Exit;
 use super::hand_over::run;
-use crate::clock::{Clock, SystemClock};
 use crate::server::{Survivor, leave_quorum, recover_quorum};
 
 const WHEN_TO_ABORT: &str = "if any broker was restored from a backup of a running cluster";

@@ -6,30 +6,29 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_cli::cli::exit::{Exit, fail};
-use ottla_cli::cli::load::{self, LoadedConfig};
-use ottla_cli::cli::node_command::ServeArgs;
+use ottla_cli::exit::{Exit, fail};
+use ottla_cli::load;
+use ottla_cli::load::LoadedConfig;
+use ottla_cli::node_command::ServeArgs;
 use ottla_storage::LogDirError;
 use ottla_storage::log_dir::in_use;
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_replication::cluster::JoinError;
+use ottla_runtime::computation::{spawn, stalled_workers};
+use ottla_config::report::Verdict;
+use ottla_config::{BrokerConfig, HTTP_LISTENER};
+use ottla_controller::raft_log::MetadataLogError;
+use ottla_node::descriptors;
+use ottla_security::tls::SslContexts;
+use ottla_runtime::shutdown::{Shutdown, Signals};
+use ottla_telemetry::disk::advice_after_failed_write;
+use ottla_web::listener::{HttpContext, HttpServer, Site};
+use ottla_telemetry::{BrokerState, Telemetry, log};
 
 use super::ephemeral;
 use crate::banner::{Http, Started};
-use crate::clock::{Clock, SystemClock};
-use crate::cluster::JoinError;
-use crate::computation::spawn;
-use crate::computation::stalled_workers;
-use crate::config::report::Verdict;
-use crate::config::{BrokerConfig, HTTP_LISTENER};
-use crate::metadata::raft_log::MetadataLogError;
-use crate::network::descriptors;
-use crate::preflight;
-use crate::security::tls::SslContexts;
+use crate::{preflight, supervisor};
 use crate::server::{DataDirError, RunningBroker, StartError};
-use crate::shutdown::{Shutdown, Signals};
-use crate::supervisor;
-use crate::telemetry::disk::advice_after_failed_write;
-use crate::telemetry::http::{HttpContext, HttpServer};
-use crate::telemetry::{BrokerState, Telemetry, log};
 
 /// How this process was started.
 #[derive(Clone, Copy)]
@@ -155,7 +154,7 @@ fn log_findings(loaded: &LoadedConfig) {
 fn raise_file_limit() {
     use nix::sys::resource::{Resource, getrlimit, setrlimit};
     let raised = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(soft, hard)| {
-        let wanted = crate::platform::current().max_open_files(hard);
+        let wanted = ottla_runtime::platform::current().max_open_files(hard);
         if soft < wanted {
             setrlimit(Resource::RLIMIT_NOFILE, wanted, hard)
         } else {
@@ -236,13 +235,14 @@ async fn serve(config: Arc<BrokerConfig>, launch: Launch, stop_with_stdin: bool)
         Ok(certificates) => certificates.map(Arc::new),
         Err(error) => return fail_logged(Exit::Config, &format!("ottla.http.listener: {error}")),
     };
-    let http = match start_http(&config, &telemetry, certificates, &http_shutdown).await {
+    let site = Arc::default();
+    let http = match start_http(&config, &telemetry, &site, certificates, &http_shutdown).await {
         Ok(http) => http,
         Err(reason) => return fail_to_listen(&config, &reason),
     };
     tokio::select! {
         code = signals.second() => Exit::Signal(code),
-        exit = run_broker(config, telemetry, clock, (shutdown, leaving), &signals, http, launch) => exit,
+        exit = run_broker(config, (telemetry, site), clock, (shutdown, leaving), &signals, http, launch) => exit,
     }
 }
 
@@ -260,6 +260,7 @@ fn fail_to_listen(config: &BrokerConfig, reason: &str) -> Exit {
 async fn start_http(
     config: &Arc<BrokerConfig>,
     telemetry: &Arc<Telemetry>,
+site: &Arc<Site>,
     certificates: Option<Arc<SslContexts>>,
     shutdown: &Shutdown,
 ) -> Result<Option<Http>, String> {
@@ -293,6 +294,7 @@ async fn start_http(
         tracing::warn!("{warning}");
     }
     let context = HttpContext {
+site: Arc::clone(site),
         telemetry: Arc::clone(telemetry),
         config: Arc::clone(config),
     };
@@ -302,7 +304,7 @@ async fn start_http(
 
 async fn run_broker(
     config: Arc<BrokerConfig>,
-    telemetry: Arc<Telemetry>,
+(telemetry, site): (Arc<Telemetry>, Arc<Site>),
     clock: Arc<dyn Clock>,
     (shutdown, leaving): (Shutdown, Shutdown),
     signals: &Signals,
@@ -314,6 +316,7 @@ async fn run_broker(
         Arc::new(ottla_storage::OsFs),
         Arc::clone(&config),
         Arc::clone(&telemetry),
+site,
         Arc::clone(&clock),
         shutdown.clone(),
     );
@@ -417,7 +420,7 @@ fn announce(
         started.log();
     }
     if config.ottla.ottla_log_kafka_start_lines {
-        ottla_cli::cli::print(&started.lines_of_kafka());
+        ottla_cli::print(&started.lines_of_kafka());
     }
     supervisor::notify(supervisor::State::Ready);
 }

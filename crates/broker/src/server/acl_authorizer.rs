@@ -8,10 +8,10 @@ use std::path::Path;
 use ottla_storage::fs::{Fs, write_atomically};
 use ottla_storage::log_dir::ACL_AUTHORIZER_FILE;
 use ottla_storage::meta_properties;
+use ottla_replication::cluster::JoinError;
+use ottla_config::BrokerConfig;
 
 use super::{DataDirError, StartError};
-use crate::cluster::JoinError;
-use crate::config::BrokerConfig;
 
 /// Marks a directory that is about to be formatted.
 pub(super) fn mark(fs: &dyn Fs, config: &BrokerConfig, dir: &Path) -> Result<(), DataDirError> {

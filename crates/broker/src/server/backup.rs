@@ -3,8 +3,8 @@
 //! The client sends nothing. It receives one line of JSON: the [`Image`], or an object with the `error`. The image's
 //! files are kept until the client closes the connection.
 
-use std::fs::{self, Permissions};
-use std::io;
+use std::{fs, io};
+use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -16,10 +16,9 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Mutex, watch};
-
-use crate::broker::Broker;
-use crate::computation::spawn;
-use crate::metadata::voter::replica::Replica;
+use ottla_node::broker::Broker;
+use ottla_runtime::computation::spawn;
+use ottla_controller::voter::replica::Replica;
 
 /// How long a backup waits for another one to end.
 const TURN_LIMIT: Duration = Duration::from_secs(1);

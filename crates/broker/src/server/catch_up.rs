@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use ottla_protocol::ids::BrokerId;
-
-use crate::broker::Broker;
-use crate::metadata::image::{MetadataImage, PartitionRegistration};
+use ottla_node::broker::Broker;
+use ottla_metadata::image::{MetadataImage, PartitionRegistration};
 
 /// Registers the check of `/readyz?caught-up`.
 pub(super) fn register(broker: &Broker) {

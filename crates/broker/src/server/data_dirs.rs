@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ottla_config::key_name;
+use ottla_config::{key_name, BrokerConfig, Origin};
 use ottla_protocol::ids::{Timestamp, TopicId};
 use ottla_storage::backup::restored;
 use ottla_storage::fs::Fs;
@@ -14,16 +14,16 @@ use ottla_storage::inspect::FileKind;
 use ottla_storage::log_dir::{LogDir, LogDirError};
 use ottla_storage::meta_properties::{MetaProperties, MetaPropertiesError};
 use uuid::Uuid;
+use ottla_config::environment::NEW_CLUSTER_ID;
+use ottla_metadata::format;
+use ottla_metadata::format::{FormatError, METADATA_DIR};
+use ottla_metadata::quorum::Identity;
+use ottla_metadata::random_id::new_id;
+use ottla_metadata::record::control::VoterEndpoint;
+use ottla_metadata::record::{MetadataRecord, MetadataVersion, UserScramCredentialRecord};
+use ottla_security::sasl::scram::credential;
 
 use super::acl_authorizer;
-use crate::config::environment::NEW_CLUSTER_ID;
-use crate::config::{BrokerConfig, Origin};
-use crate::metadata::format::{self, FormatError, METADATA_DIR};
-use crate::metadata::quorum::Identity;
-use crate::metadata::random_id::new_id;
-use crate::metadata::record::control::VoterEndpoint;
-use crate::metadata::record::{MetadataRecord, MetadataVersion, UserScramCredentialRecord};
-use crate::security::sasl::scram::credential;
 
 /// What a new cluster starts with.
 #[derive(Debug, Clone)]
@@ -583,7 +583,7 @@ mod tests {
         let config = BrokerConfig::default();
         for _ in 0..2000 {
             let directory = new_directory_id();
-            assert!(crate::metadata::record::is_directory_id(directory));
+            assert!(ottla_metadata::record::is_directory_id(directory));
             for id in [
                 new_cluster_id(&config).unwrap(),
                 TopicId(directory).to_string(),

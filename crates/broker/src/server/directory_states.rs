@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use crate::broker::Broker;
-use crate::cluster::{DirectoryStates, ReadDirectories};
+use ottla_node::broker::Broker;
+use ottla_replication::cluster::{DirectoryStates, ReadDirectories};
 
 /// Reads the states of `broker`'s directories.
 pub(super) fn of(broker: &Broker) -> ReadDirectories {

@@ -5,24 +5,22 @@
 //! locks of the logs. So it asks to be fenced, and closes the connections of its clients from outside. The threads here
 //! share no lock with the logs, and need no worker of the runtime.
 
-use std::io;
+use std::{io, thread};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
-use std::thread;
 use std::time::Duration;
 
 use ottla_config::key_name;
 use ottla_storage::fs::{File, Fs, OpenMode, write_all_at};
-
-use crate::broker::Broker;
-use crate::clock::{Clock, SystemClock};
-use crate::cluster::Membership;
-use crate::config::dynamic::broker_number;
-use crate::lock::lock;
-use crate::network::NetworkResources;
-use crate::partition::disk_health::{Ailment, DiskHealth, DiskLimits};
-use crate::shutdown::Shutdown;
-use crate::telemetry::events::{Action, NewEvent};
+use ottla_node::broker::Broker;
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_replication::cluster::Membership;
+use ottla_config::dynamic::broker_number;
+use ottla_storage::lock::lock;
+use ottla_network::NetworkResources;
+use ottla_partition::disk_health::{Ailment, DiskHealth, DiskLimits};
+use ottla_runtime::shutdown::Shutdown;
+use ottla_telemetry::events::{Action, NewEvent};
 
 /// The file has this name only for a moment.
 const FILE_NAME: &str = ottla_storage::own_files::PROBE;

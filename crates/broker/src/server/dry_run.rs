@@ -7,23 +7,23 @@ use std::io;
 use std::sync::{Arc, Mutex};
 
 use ottla_storage::fs::Fs;
-
-use super::formation::{self, Formation};
-use super::opening::Opening;
-use super::{StartError, check_settings, embedded_controller};
-use crate::client_usage::ClientUsage;
-use crate::clock::{Clock, SystemClock};
-use crate::config::BrokerConfig;
-use crate::metadata::format::METADATA_DIR;
-use crate::metadata::quorum::Identity;
-use crate::metadata::raft_log::LogReplay;
-use crate::metadata::voter::replica::DataDirectories;
-use crate::metadata::voter::voter_state::VoterState;
-use crate::security::tls::SslContexts;
-use crate::shutdown::Shutdown;
-use crate::telemetry::Telemetry;
-use copy_fs::CopyFs;
+use ottla_node::client_usage::ClientUsage;
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_config::BrokerConfig;
+use ottla_metadata::format::METADATA_DIR;
+use ottla_metadata::quorum::Identity;
+use ottla_controller::raft_log::LogReplay;
+use ottla_controller::voter::replica::DataDirectories;
+use ottla_controller::voter::voter_state::VoterState;
+use ottla_security::tls::SslContexts;
+use ottla_runtime::shutdown::Shutdown;
+use ottla_telemetry::Telemetry;
 use embedded_controller::{failed, limits, replay};
+
+use super::{formation, StartError, check_settings, embedded_controller};
+use super::formation::Formation;
+use super::opening::Opening;
+use copy_fs::CopyFs;
 
 mod copy_fs;
 
@@ -39,6 +39,7 @@ pub(crate) async fn dry_run(config: &Arc<BrokerConfig>) -> Result<(), StartError
     let fs: Arc<dyn Fs> = Arc::new(copy);
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let opening = Opening {
+site: &Arc::default(),
         fs: &fs,
         config,
         clock: &clock,

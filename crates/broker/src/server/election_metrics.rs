@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::metadata::delta::{ChangedTopic, MetadataDelta};
-use crate::metadata::image::{LeaderRecoveryState, MetadataImage, PartitionRegistration};
-use crate::metadata::metadata_publisher::MetadataPublisher;
+use ottla_metadata::delta::{ChangedTopic, MetadataDelta};
+use ottla_metadata::image::{LeaderRecoveryState, MetadataImage, PartitionRegistration};
+use ottla_metadata::metadata_publisher::MetadataPublisher;
 
 /// The number of unclean leader elections since the start.
 #[derive(Debug, Default)]
@@ -65,7 +65,7 @@ mod tests {
         before.eligible_leader_replicas = vec![one];
         assert!(!is_unclean(&before, &after));
         before.eligible_leader_replicas.clear();
-        after.leader = crate::metadata::record::NO_LEADER;
+        after.leader = ottla_metadata::record::NO_LEADER;
         assert!(!is_unclean(&before, &after), "no leader was elected");
     }
 }

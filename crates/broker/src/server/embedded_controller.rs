@@ -10,21 +10,21 @@ use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_protocol::messages::broker_registration_request::{Feature, Listener};
 use ottla_storage::backup::restored;
 use ottla_storage::fs::Fs;
+use ottla_runtime::clock::Clock;
+use ottla_replication::cluster::JoinError;
+use ottla_config::{BrokerConfig, Endpoint, SecurityProtocol};
+use ottla_metadata::features::supported_features;
+use ottla_controller::embedded::EmbeddedController;
+use ottla_metadata::format::{METADATA_DIR, activation_records, read_bootstrap};
+use ottla_metadata::image::{MetadataImage, MetadataProvenance};
+use ottla_metadata::loader::MetadataLoader;
+use ottla_metadata::quorum::Identity;
+use ottla_controller::raft_log::{LogReplay, MetadataLog, MetadataLogConfig};
+use ottla_metadata::record::MetadataRecord;
+use ottla_metadata::{incarnation, kafka_release, replication_settings};
 
 use super::StartError;
 use super::data_dirs::{DataDirs, NewCluster};
-use crate::clock::Clock;
-use crate::cluster::JoinError;
-use crate::config::{BrokerConfig, Endpoint, SecurityProtocol};
-use crate::metadata::controller::supported_features;
-use crate::metadata::embedded_controller::EmbeddedController;
-use crate::metadata::format::{METADATA_DIR, activation_records, read_bootstrap};
-use crate::metadata::image::{MetadataImage, MetadataProvenance};
-use crate::metadata::loader::MetadataLoader;
-use crate::metadata::quorum::Identity;
-use crate::metadata::raft_log::{LogReplay, MetadataLog, MetadataLogConfig};
-use crate::metadata::record::MetadataRecord;
-use crate::metadata::{incarnation, kafka_release, replication_settings};
 
 /// Opens the metadata log in `dirs` as its leader. A new log gets the initial records of a cluster.
 pub(super) fn open(

@@ -2,9 +2,7 @@
 
 use std::net::SocketAddr;
 
-use ottla_config::key_name;
-
-use crate::config::{BrokerConfig, SecurityProtocol, Value};
+use ottla_config::{key_name, BrokerConfig, SecurityProtocol, Value};
 
 /// A bound listener.
 #[derive(Clone, Copy, Debug)]

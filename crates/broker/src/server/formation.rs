@@ -9,23 +9,23 @@ use ottla_protocol::ids::LeaderEpoch;
 use ottla_quorum::KafkaLog;
 use ottla_storage::backup::restored;
 use ottla_storage::fs::Fs;
+use ottla_runtime::clock::Clock;
+use ottla_replication::cluster::JoinError;
+use ottla_runtime::computation::spawn;
+use ottla_config::BrokerConfig;
+use ottla_storage::lock::lock;
+use ottla_metadata::format::METADATA_DIR;
+use ottla_controller::raft_log::MetadataLogError;
+use ottla_controller::raft_log::voter_log::{io_error, kind_of};
+use ottla_metadata::record::control::VoterEndpoint;
+use ottla_metadata::snapshot::SnapshotId;
+use ottla_controller::voter::replica::DataDirectories;
+use ottla_controller::voter::voter_state::VoterState;
 
 use super::data_dirs::{DataDirError, DataDirs, NewCluster};
 use super::hand_over::stale_raft_files::RaftFiles;
 use super::hand_over::{HandOverError, in_trash, remove_raft_files, take_over};
 use super::{StartError, embedded_controller, last_cluster};
-use crate::clock::Clock;
-use crate::cluster::JoinError;
-use crate::computation::spawn;
-use crate::config::BrokerConfig;
-use crate::lock::lock;
-use crate::metadata::format::METADATA_DIR;
-use crate::metadata::raft_log::MetadataLogError;
-use crate::metadata::raft_log::voter_log::{io_error, kind_of};
-use crate::metadata::record::control::VoterEndpoint;
-use crate::metadata::snapshot::SnapshotId;
-use crate::metadata::voter::replica::DataDirectories;
-use crate::metadata::voter::voter_state::VoterState;
 
 /// Holds the directories until the broker takes them, which it does only after the cluster has formed.
 pub(super) type SharedDirs = Arc<Mutex<Option<DataDirs>>>;

@@ -8,15 +8,14 @@
 use std::sync::{Arc, Mutex, Weak};
 
 use tokio::runtime::Handle;
-
-use crate::broker::Broker;
-use crate::computation::spawn;
-use crate::coordinator::group::coordinator::GroupCoordinator;
-use crate::coordinator::group::lag::{GroupLags, Leaders, sample_shards};
-use crate::coordinator::group::sample::{Counts, GroupView, ShardSample};
-use crate::lock::lock;
-use crate::telemetry::sample::group::{GroupTotals, OffsetSample, write_group, write_sums};
-use crate::telemetry::{Collect, Name, Page};
+use ottla_node::broker::Broker;
+use ottla_runtime::computation::spawn;
+use ottla_coordinator::group::coordinator::GroupCoordinator;
+use ottla_coordinator::group::lag::{GroupLags, Leaders, sample_shards};
+use ottla_coordinator::group::sample::{Counts, GroupView, ShardSample};
+use ottla_storage::lock::lock;
+use ottla_telemetry::sample::group::{GroupTotals, OffsetSample, write_group, write_sums};
+use ottla_telemetry::{Collect, Name, Page};
 
 /// Collects group metrics at each scrape, on a thread that may block.
 pub(super) struct GroupSamples {

@@ -7,26 +7,25 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ottla_config::key_name;
+use ottla_config::{key_name, BrokerConfig, Endpoint};
 use ottla_protocol::ids::{BrokerId, Timestamp, TopicPartition};
 use ottla_quorum::DIR_NAME;
-use ottla_storage::LogDirError;
+use ottla_storage::{LogDirError, meta_properties};
 use ottla_storage::fs::{Fs, write_atomically};
 use ottla_storage::log_dir::DirName;
-use ottla_storage::meta_properties::{self, MetaProperties};
+use ottla_storage::meta_properties::MetaProperties;
+use ottla_replication::cluster::JoinError;
+use ottla_metadata::deleted_topic::{DeletedTopic, TOPIC_FILE};
+use ottla_metadata::format::METADATA_DIR;
+use ottla_metadata::image::MetadataImage;
+use ottla_controller::raft_log::LogReplay;
+use ottla_metadata::record::MetadataRecord;
+use ottla_metadata::record::control::{KRaftVersionFeature, Voter, VoterEndpoint, VotersRecord};
+use ottla_controller::voter::voter_state::VoterState;
 
 use super::StartError;
 use super::data_dirs::{DataDirError, DataDirs, NewCluster, has_segments, new_directory_id};
 use super::embedded_controller::{failed, limits, replay};
-use crate::cluster::JoinError;
-use crate::config::{BrokerConfig, Endpoint};
-use crate::metadata::deleted_topic::{DeletedTopic, TOPIC_FILE};
-use crate::metadata::format::METADATA_DIR;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::raft_log::LogReplay;
-use crate::metadata::record::MetadataRecord;
-use crate::metadata::record::control::{KRaftVersionFeature, Voter, VoterEndpoint, VotersRecord};
-use crate::metadata::voter::voter_state::VoterState;
 
 mod controller_properties;
 mod hand_back;

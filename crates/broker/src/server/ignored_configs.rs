@@ -4,11 +4,10 @@
 use std::sync::Arc;
 
 use ottla_protocol::ids::BrokerId;
-
-use crate::config::dynamic::why_ignored;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::{ConfigResource, MetadataImage};
-use crate::metadata::metadata_publisher::MetadataPublisher;
+use ottla_config::dynamic::why_ignored;
+use ottla_metadata::delta::MetadataDelta;
+use ottla_metadata::image::{ConfigResource, MetadataImage};
+use ottla_metadata::metadata_publisher::MetadataPublisher;
 
 /// Watches the configs of this broker, and those for all brokers.
 pub(super) struct IgnoredConfigs(pub(super) BrokerId);

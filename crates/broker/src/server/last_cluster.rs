@@ -6,15 +6,14 @@
 //! Each metadata directory has a file in [`BrokerConfig::state_dir`], with its cluster id and its path.
 
 use std::cmp::Reverse;
-use std::fs;
-use std::io;
+use std::{fs, io};
 use std::path::{Path, PathBuf};
 
 use crc_fast::{CrcAlgorithm, checksum};
 use ottla_storage::fs::{OsFs, write_atomically};
+use ottla_config::BrokerConfig;
 
 use super::data_dirs::{DataDirError, DataDirs};
-use crate::config::BrokerConfig;
 
 /// Tests start nodes in ever new directories, so only the most recently started ones are remembered.
 const MAX_FILES: usize = 1000;

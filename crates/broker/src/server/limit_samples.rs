@@ -8,12 +8,12 @@ use std::sync::{Arc, Mutex, Weak, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use crate::broker::producer_limit::count_producers;
-use crate::broker::{Broker, Role};
-use crate::lock::lock;
-use crate::metadata::size_limit;
-use crate::telemetry::problem::Problems;
-use crate::telemetry::{Collect, LimitUsage, Page};
+use ottla_node::broker::producer_limit::count_producers;
+use ottla_node::broker::{Broker, Role};
+use ottla_storage::lock::lock;
+use ottla_controller::size_limit;
+use ottla_telemetry::problem::Problems;
+use ottla_telemetry::{Collect, LimitUsage, Page};
 
 /// How long a scrape waits for a measurement.
 const PATIENCE: Duration = Duration::from_millis(250);

@@ -8,23 +8,23 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::net::lookup_host;
+use ottla_node::broker::Broker;
+use ottla_runtime::computation::spawn;
+use ottla_config::schema_registry::{KEY, MODEL_KEY};
+use ottla_config::{BrokerConfig, Endpoint, SecurityProtocol};
+use ottla_network::cold_read::ColdReads;
+use ottla_network::connection_slots::ConnectionSlots;
+use ottla_network::handshakes::Handshakes;
+use ottla_network::listener::Listener;
+use ottla_network::transport::tls::support::KernelTls;
+use ottla_network::{NetworkLimits, NetworkResources};
+use ottla_web::schema_registry::BoundRegistry;
+use ottla_security::sasl::oauthbearer::SigningKeys;
+use ottla_security::tls::SslContexts;
+use ottla_telemetry::Telemetry;
 
 use super::opening::Opening;
 use super::start_error::StartError;
-use crate::broker::Broker;
-use crate::computation::spawn;
-use crate::config::schema_registry::{KEY, MODEL_KEY};
-use crate::config::{BrokerConfig, Endpoint, SecurityProtocol};
-use crate::network::cold_read::ColdReads;
-use crate::network::connection_slots::ConnectionSlots;
-use crate::network::handshakes::Handshakes;
-use crate::network::listener::Listener;
-use crate::network::transport::tls::support::KernelTls;
-use crate::network::{NetworkLimits, NetworkResources};
-use crate::schema_registry::BoundRegistry;
-use crate::security::sasl::oauthbearer::SigningKeys;
-use crate::security::tls::SslContexts;
-use crate::telemetry::Telemetry;
 
 /// The address that Debian and Ubuntu give to the machine's own name.
 const OWN_NAME_ON_DEBIAN: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);

@@ -6,27 +6,27 @@ use std::thread::JoinHandle;
 use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_storage::backup::MetadataLogFiles;
 use tokio::sync::mpsc::Receiver;
+use ottla_client::{Brokers, ClientConfig};
+use ottla_replication::cluster::{ClusterMember, JoinError, Joining, Membership, find_cluster_id};
+use ottla_coordinator::transaction::other_brokers::OtherBrokers;
+use ottla_metadata::broker_epoch::BrokerEpoch;
+use ottla_metadata::cache::MetadataCache;
+use ottla_metadata::controller_client::ControllerCall;
+use ottla_controller::server::ControllerServer;
+use ottla_controller::embedded::EmbeddedController;
+use ottla_metadata::error::MetadataError;
+use ottla_metadata::format::METADATA_DIR;
+use ottla_metadata::image::MetadataImage;
+use ottla_metadata::metadata_publisher::MetadataPublisher;
+use ottla_controller::raft_log::MetadataLog;
+use ottla_controller::voter::voter_state::VoterState;
+use ottla_security::tls::SslContexts;
 
-use super::StartError;
+use super::{StartError, embedded_controller};
 use super::data_dirs::{DataDirError, DataDirs, NewCluster};
-use super::embedded_controller::{self, limits};
+use super::embedded_controller::limits;
 use super::node_links::Target;
 use super::opening::Opening;
-use crate::client::{Brokers, ClientConfig};
-use crate::cluster::{ClusterMember, JoinError, Joining, Membership, find_cluster_id};
-use crate::coordinator::transaction::other_brokers::OtherBrokers;
-use crate::metadata::broker_epoch::BrokerEpoch;
-use crate::metadata::cache::MetadataCache;
-use crate::metadata::controller_client::ControllerCall;
-use crate::metadata::controller_server::ControllerServer;
-use crate::metadata::embedded_controller::EmbeddedController;
-use crate::metadata::error::MetadataError;
-use crate::metadata::format::METADATA_DIR;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::metadata_publisher::MetadataPublisher;
-use crate::metadata::raft_log::MetadataLog;
-use crate::metadata::voter::voter_state::VoterState;
-use crate::security::tls::SslContexts;
 
 /// The source of the cluster metadata. Both kinds offer the same: an image to start the parts of the broker with, then
 /// changes for them, and a mailbox for what the controller decides.

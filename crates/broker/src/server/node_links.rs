@@ -6,16 +6,16 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use tokio::runtime::Handle;
+use ottla_client::ClientConfig;
+use ottla_runtime::computation::spawn;
+use ottla_config::{BrokerConfig, Endpoint};
+use ottla_metadata::cache::MetadataCache;
+use ottla_security::tls::{ClientTls, OtherNodes, SslContexts};
+use ottla_security::{Authorizer, Principal};
+use ottla_runtime::shutdown::Shutdown;
+use ottla_telemetry::problem::node_refusals::{Link, Node};
 
 use super::opening::Opening;
-use crate::client::ClientConfig;
-use crate::computation::spawn;
-use crate::config::{BrokerConfig, Endpoint};
-use crate::metadata::cache::MetadataCache;
-use crate::security::tls::{ClientTls, OtherNodes, SslContexts};
-use crate::security::{Authorizer, Principal};
-use crate::shutdown::Shutdown;
-use crate::telemetry::problem::node_refusals::{Link, Node};
 
 /// Maximum number of nodes at which new certificates are tried at the same time.
 const TRIED_AT_ONCE: usize = 16;

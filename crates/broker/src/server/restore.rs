@@ -13,19 +13,19 @@ use ottla_protocol::ids::{PartitionIndex, ProducerId, Timestamp, TopicPartition}
 use ottla_protocol::record::builder::BatchBuilder;
 use ottla_storage::append::AppendOrigin;
 use ottla_storage::backup::{read_only_tier, restored};
+use ottla_coordinator::loader;
+use ottla_coordinator::record::CoordinatorRecord;
+use ottla_coordinator::shard::{RecordOrigin, Shard};
+use ottla_metadata::restore;
+use ottla_config::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use ottla_partition::Partition;
+use ottla_partition::decompressed_limit::DecompressedLimit;
+use ottla_partition::manager::PartitionManager;
 
 use super::StartError;
 use super::data_dirs::DataDirs;
 use super::metadata_source::MetadataSource;
 use super::opening::Opening;
-use crate::coordinator::loader;
-use crate::coordinator::record::CoordinatorRecord;
-use crate::coordinator::shard::{RecordOrigin, Shard};
-use crate::metadata::controller::restore;
-use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use crate::partition::Partition;
-use crate::partition::decompressed_limit::DecompressedLimit;
-use crate::partition::manager::PartitionManager;
 
 mod groups;
 mod transactions;

@@ -4,24 +4,21 @@ use std::sync::{Arc, Weak};
 
 use ottla_protocol::ids::BrokerId;
 use ottla_quorum::Phase;
+use ottla_node::broker::{Broker, Role};
+use ottla_metadata::cache::MetadataCache;
+use ottla_metadata::features::uncounted_replicas;
+use ottla_controller::server::ControllerServer;
+use ottla_metadata::image::{ClusterImage, MetadataImage, PartitionRegistration};
+use ottla_partition::Partition;
+use ottla_partition::manager::PartitionManager;
+use ottla_partition::topic::Topic;
+use ottla_security::tls::SslContexts;
+use ottla_telemetry::problem::{Problems, Purpose, outsider};
+use ottla_telemetry::rate::Rates;
+use ottla_telemetry::sample::{ControllerSample, LeaderSample, PartitionSample, PartitionTotals, QuorumSample, write_controller, write_no_voters, write_offline};
+use ottla_telemetry::{Collect, Name, Page};
 
 use super::election_metrics::UncleanElections;
-use crate::broker::{Broker, Role};
-use crate::metadata::cache::MetadataCache;
-use crate::metadata::controller::uncounted_replicas;
-use crate::metadata::controller_server::ControllerServer;
-use crate::metadata::image::{ClusterImage, MetadataImage, PartitionRegistration};
-use crate::partition::Partition;
-use crate::partition::manager::PartitionManager;
-use crate::partition::topic::Topic;
-use crate::security::tls::SslContexts;
-use crate::telemetry::problem::{Problems, Purpose, outsider};
-use crate::telemetry::rate::Rates;
-use crate::telemetry::sample::{
-    ControllerSample, LeaderSample, PartitionSample, PartitionTotals, QuorumSample,
-    write_controller, write_no_voters, write_offline,
-};
-use crate::telemetry::{Collect, Name, Page};
 
 /// The state of a voter that has not found a leader since its start, for as long as the value in it exists. Its other
 /// metrics begin afterwards, so without this no alert would show a quorum that does not come up.

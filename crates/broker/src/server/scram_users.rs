@@ -1,8 +1,8 @@
 //! Finds listeners on which nobody can log in, because they offer only SCRAM and there is no user for it.
 
-use crate::config::BrokerConfig;
-use crate::metadata::image::MetadataImage;
-use crate::security::sasl::scram;
+use ottla_config::BrokerConfig;
+use ottla_metadata::image::MetadataImage;
+use ottla_security::sasl::scram;
 
 /// One line for each such listener, with the commands that add the first user.
 pub(super) fn warnings(config: &BrokerConfig, image: &MetadataImage) -> Vec<String> {

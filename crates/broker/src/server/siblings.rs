@@ -9,11 +9,11 @@ use futures_util::stream::FuturesUnordered;
 use ottla_storage::fs::Fs;
 use tokio::net::lookup_host;
 use tokio::time::{sleep, timeout};
+use ottla_replication::cluster::JoinError;
+use ottla_config::BrokerConfig;
 
 use super::StartError;
 use super::data_dirs::DataDirs;
-use crate::cluster::JoinError;
-use crate::config::BrokerConfig;
 
 /// How long the next sibling may take to appear. Compose starts its containers within moments of each other.
 const SEARCH_LIMIT: Duration = Duration::from_secs(3);

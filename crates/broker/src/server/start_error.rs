@@ -2,12 +2,13 @@
 
 use std::io;
 
+use ottla_replication::cluster::JoinError;
+use ottla_config::Endpoint;
+use ottla_metadata::error::MetadataError;
+use ottla_security::sasl::oauthbearer::JwksError;
+use ottla_security::tls::SslError;
+
 use super::data_dirs::DataDirError;
-use crate::cluster::JoinError;
-use crate::config::Endpoint;
-use crate::metadata::error::MetadataError;
-use crate::security::sasl::oauthbearer::JwksError;
-use crate::security::tls::SslError;
 
 /// Why the broker cannot start. The messages say how to fix it.
 #[derive(Debug, thiserror::Error)]

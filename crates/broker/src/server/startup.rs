@@ -6,51 +6,52 @@ use std::time::Duration;
 
 use ottla_storage::backup::MetadataLogFiles;
 use tokio::sync::mpsc::Receiver;
+use ottla_node::broker::first_batches::FirstBatches;
+use ottla_node::broker::producer_limit::ProducerLimit;
+use ottla_node::broker::{Broker, BrokerParts, Role};
+use ottla_client::schema_decoder::SchemaSource;
+use ottla_client::{Brokers, ClientConfig};
+use ottla_coordinator::group::coordinator::GroupCoordinator;
+use ottla_coordinator::group::lag::Leaders;
+use ottla_coordinator::share;
+use ottla_coordinator::share::coordinator::ShareCoordinator;
+use ottla_coordinator::transaction::coordinator::{Dependencies, TransactionCoordinator, transaction_config};
+use ottla_coordinator::transaction::other_brokers::OtherBrokers;
+use ottla_metadata::broker_epoch::BrokerEpoch;
+use ottla_metadata::controller_client::{ControllerCall, ControllerClient};
+use ottla_metadata::metadata_publisher::MetadataPublisher;
+use ottla_metadata::replication_settings::overridden_min_isr;
+use ottla_metadata::service::MetadataService;
+use ottla_replication::mirror;
+use ottla_replication::mirror::Mirrors;
+use ottla_network::NetworkResources;
+use ottla_network::samples::NetworkSamples;
+use ottla_partition::decompressed_limit::DecompressedLimit;
+use ottla_partition::fetch_session::cache::FetchSessionCache;
+use ottla_partition::manager::PartitionManager;
+use ottla_partition::quota::ClientQuotas;
+use ottla_replication::replica::fetcher_manager;
+use ottla_security::Authorizer;
+use ottla_security::sasl::oauthbearer::SigningKeys;
+use ottla_security::tls::SslContexts;
+use ottla_coordinator::share_partition::share_partition_manager;
+use ottla_coordinator::share_partition::share_partition_manager::SharePartitionManager;
+use ottla_web::status_page::Pages;
+use ottla_telemetry::BrokerState;
 
 use super::election_metrics::UncleanElections;
 use super::group_samples::GroupSamples;
 use super::ignored_configs::IgnoredConfigs;
 use super::limit_samples::LimitSamples;
-use super::listeners::{self, BoundAddress};
+use super::{listeners, StartError, embedded_controller, scram_users};
+use super::listeners::BoundAddress;
 use super::metadata_source::MetadataSource;
 use super::opening::Opening;
 use super::restore::Restore;
 use super::samples::BrokerSamples;
 use super::voter::RunningVoter;
-use super::{StartError, embedded_controller, scram_users};
 use crate::banner::local_address;
-use crate::broker::first_batches::FirstBatches;
-use crate::broker::producer_limit::ProducerLimit;
-use crate::broker::{Broker, BrokerParts, Role};
-use crate::client::schema_decoder::SchemaSource;
-use crate::client::{Brokers, ClientConfig};
-use crate::coordinator::group::coordinator::GroupCoordinator;
-use crate::coordinator::group::lag::Leaders;
-use crate::coordinator::share;
-use crate::coordinator::share::coordinator::ShareCoordinator;
-use crate::coordinator::transaction::coordinator::{
-    Dependencies, TransactionCoordinator, transaction_config,
-};
-use crate::coordinator::transaction::other_brokers::OtherBrokers;
-use crate::metadata::broker_epoch::BrokerEpoch;
-use crate::metadata::controller_client::{ControllerCall, ControllerClient};
-use crate::metadata::metadata_publisher::MetadataPublisher;
-use crate::metadata::replication_settings::overridden_min_isr;
-use crate::metadata::service::MetadataService;
-use crate::mirror::{self, Mirrors};
-use crate::network::NetworkResources;
-use crate::network::samples::NetworkSamples;
-use crate::partition::decompressed_limit::DecompressedLimit;
-use crate::partition::fetch_session::cache::FetchSessionCache;
-use crate::partition::manager::PartitionManager;
-use crate::quota::ClientQuotas;
-use crate::replica::fetcher_manager;
-use crate::security::Authorizer;
-use crate::security::sasl::oauthbearer::SigningKeys;
-use crate::security::tls::SslContexts;
-use crate::share::share_partition_manager::{self, SharePartitionManager};
-use crate::status_page::Pages;
-use crate::telemetry::BrokerState;
+use super::web_host::WebHost;
 
 const LOG_TARGET: &str = "ottla_broker::server";
 
@@ -321,7 +322,7 @@ pub(super) fn start_monitoring(
     certificates: &Arc<SslContexts>,
     addresses: &[BoundAddress],
     schemas: Option<Arc<dyn SchemaSource>>,
-) {
+) -> Arc<Pages> {
     let telemetry = &broker.telemetry;
     if !broker.config.is_single_node() {
         let groups = Arc::clone(&broker.parts().groups);
@@ -335,14 +336,15 @@ pub(super) fn start_monitoring(
     telemetry.add(Arc::new(Arc::downgrade(&broker.parts().share_partitions)));
     telemetry.add(Arc::clone(certificates) as _);
     let bound = addresses.iter();
+let host = WebHost { broker: Arc::downgrade(broker), network: Arc::downgrade(network) };
     Pages::start(
         broker,
         others,
         to_controllers,
-        network,
+ Arc::new(host),
         local_address(bound.map(|(_, address, protocol)| (*address, *protocol))),
         schemas,
-    );
+)
 }
 
 /// Start to fetch the partitions that `brokers` lead, and to send changes of the ISR to the controller.

@@ -8,12 +8,11 @@ use std::time::Duration;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::CreateTopicsRequest;
 use tokio::sync::watch;
-
-use crate::broker::Broker;
-use crate::computation::spawn;
-use crate::config::startup_topics::{KEY, StartupTopic};
-use crate::lock::lock;
-use crate::telemetry::health::Verdict;
+use ottla_node::broker::Broker;
+use ottla_runtime::computation::spawn;
+use ottla_config::startup_topics::{KEY, StartupTopic};
+use ottla_storage::lock::lock;
+use ottla_telemetry::health::Verdict;
 
 /// The pause after a failure that may pass.
 const PAUSE: Duration = Duration::from_millis(250);

@@ -4,15 +4,15 @@
 use std::sync::Arc;
 
 use ottla_storage::fs::Fs;
+use ottla_runtime::clock::Clock;
+use ottla_config::BrokerConfig;
+use ottla_metadata::format::METADATA_DIR;
+use ottla_metadata::record::{MAX_STRING_LEN, MetadataVersion};
+use ottla_controller::voter::voter_state::VoterState;
+use ottla_security::sasl::scram::credential;
 
 use super::data_dirs::{DataDirs, NewCluster};
 use super::{StartError, embedded_controller};
-use crate::clock::Clock;
-use crate::config::BrokerConfig;
-use crate::metadata::format::METADATA_DIR;
-use crate::metadata::record::{MAX_STRING_LEN, MetadataVersion};
-use crate::metadata::voter::voter_state::VoterState;
-use crate::security::sasl::scram::credential;
 
 /// Appends the credentials of `user` to the metadata log, as the controller of the node does after its start.
 ///

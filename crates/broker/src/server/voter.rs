@@ -4,52 +4,51 @@
 //! listeners, connection limits, quotas and certificates. It also has its own threads, so that clients cannot delay Raft.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::{io, thread};
 use std::sync::{Arc, Mutex};
-use std::thread;
 use std::time::Duration;
 
-use ottla_config::key_name;
+use ottla_config::{key_name, BrokerConfig, Endpoint};
 use ottla_protocol::ids::BrokerId;
 use ottla_quorum::{Contact, Elections, Peer, Phase, Problem, Settings, State, TransferError};
 use ottla_storage::backup::restored;
 use ottla_storage::fs::Fs;
 use tokio::runtime::{Handle, Runtime};
 use tokio::time::{sleep, timeout};
+use ottla_node::broker::{Broker, Role};
+use ottla_client::ClientConfig;
+use ottla_replication::cluster::{JoinError, RaftTransport};
+use ottla_runtime::computation::spawn;
+use ottla_node::housekeeping;
+use ottla_storage::lock::lock;
+use ottla_metadata::broker_epoch::BrokerEpoch;
+use ottla_metadata::controller_client::ControllerClient;
+use ottla_controller::server::ControllerServer;
+use ottla_metadata::format::METADATA_DIR;
+use ottla_metadata::metadata_publisher::MetadataPublisher;
+use ottla_metadata::record::ControllerEndpoint;
+use ottla_metadata::service::MetadataService;
+use ottla_controller::voter::details::VoterDetails;
+use ottla_controller::voter::replica;
+use ottla_controller::voter::replica::Replica;
+use ottla_network::samples::NetworkSamples;
+use ottla_partition::quota::ClientQuotas;
+use ottla_security::Authorizer;
+use ottla_security::tls::SslContexts;
+use ottla_runtime::shutdown::Shutdown;
+use ottla_telemetry::problem::Severity;
 
 use super::data_dirs::DataDirs;
 use super::election_metrics::UncleanElections;
 use super::embedded_controller::{advertised, failed, limits};
-use super::formation::{self, Formation, SharedDirs};
+use super::{formation, StartError, listeners};
+use super::formation::{Formation, SharedDirs};
 use super::hand_over::take_over;
 use super::limit_samples::LimitSamples;
 use super::listeners::{BoundAddress, BoundListeners, bound_addresses};
 use super::node_links::Target;
 use super::opening::Opening;
 use super::samples::{BrokerSamples, CertificateProblems, Outsider, Unattached};
-use super::{StartError, listeners};
-use crate::broker::{Broker, Role};
-use crate::client::ClientConfig;
-use crate::cluster::{JoinError, RaftTransport};
-use crate::computation::spawn;
-use crate::config::{BrokerConfig, Endpoint};
-use crate::housekeeping;
-use crate::lock::lock;
-use crate::metadata::broker_epoch::BrokerEpoch;
-use crate::metadata::controller_client::ControllerClient;
-use crate::metadata::controller_server::ControllerServer;
-use crate::metadata::format::METADATA_DIR;
-use crate::metadata::metadata_publisher::MetadataPublisher;
-use crate::metadata::record::ControllerEndpoint;
-use crate::metadata::service::MetadataService;
-use crate::metadata::voter::details::VoterDetails;
-use crate::metadata::voter::replica::{self, Replica};
-use crate::network::samples::NetworkSamples;
-use crate::quota::ClientQuotas;
-use crate::security::Authorizer;
-use crate::security::tls::SslContexts;
-use crate::shutdown::Shutdown;
-use crate::telemetry::problem::Severity;
 
 /// Threads for the connections and for Raft. One can decode a large entry while the other answers heartbeats.
 const WORKERS: usize = 2;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::broker::Broker;
+use ottla_node::broker::Broker;
 
 /// Registers warning checks for partitions and coordinators.
 pub(super) fn register(broker: &Broker) {

@@ -3,16 +3,15 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::process::{Child, Stdio};
-use std::sync::mpsc::{self, Receiver};
+use std::sync::mpsc;
+use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-use ottla_broker::client::{Client, ClientConfig};
-use ottla_broker::config::Endpoint;
+use ottla_client::{Client, ClientConfig};
+use ottla_config::Endpoint;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
-use ottla_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
+use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 
 use crate::support;
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 
-use ottla_broker::config::{KEYS, Key, TOPIC_KEYS};
+use ottla_config::{KEYS, Key, TOPIC_KEYS};
 
 /// Keys that are not in Kafka's tables: keys of its authorizer, and its internal keys.
 const NOT_IN_KAFKAS_TABLE: [&str; 12] = [

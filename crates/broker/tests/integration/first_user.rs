@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Stdio;
 
-use ottla_broker::config::BrokerConfig;
+use ottla_config::BrokerConfig;
 use ottla_broker::server::RunningBroker;
 
 use crate::support;

@@ -149,10 +149,8 @@ fn dump_supports_all_file_types_and_json() {
 
 #[test]
 fn dump_decodes_committed_offsets() {
-    use ottla_broker::coordinator::group::records::{
-        GroupRecord, OffsetCommitKey, OffsetCommitValue,
-    };
-    use ottla_broker::coordinator::record::CoordinatorRecord as _;
+    use ottla_coordinator::group::records::{GroupRecord, OffsetCommitKey, OffsetCommitValue};
+    use ottla_coordinator::record::CoordinatorRecord as _;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("__consumer_offsets-0");
     let fs: Arc<dyn Fs> = Arc::new(OsFs);

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use ottla_broker::coordinator::group::records as group;
-use ottla_broker::coordinator::share::records as shares;
-use ottla_broker::coordinator::transaction::records as transaction;
-use ottla_broker::handlers::APIS;
-use ottla_broker::metadata::record::control::CONTROL_SCHEMAS;
-use ottla_broker::metadata::record::{FieldSchema, Kind, RecordSchema, SCHEMAS};
+use ottla_coordinator::group::records as group;
+use ottla_coordinator::share::records as shares;
+use ottla_coordinator::transaction::records as transaction;
+use ottla_handlers::APIS;
+use ottla_metadata::record::control::CONTROL_SCHEMAS;
+use ottla_metadata::record::{FieldSchema, Kind, RecordSchema, SCHEMAS};
 use ottla_protocol::declared;
 use serde_json::Value;
 

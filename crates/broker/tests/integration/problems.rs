@@ -4,10 +4,10 @@ use std::fs;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use ottla_broker::config::BrokerConfig;
+use ottla_config::BrokerConfig;
 use ottla_broker::server::RunningBroker;
-use ottla_broker::telemetry::problem::{Kind, Problem, Problems, Severity, Subject};
-use ottla_broker::telemetry::{Collect, Page};
+use ottla_telemetry::problem::{Kind, Problem, Problems, Severity, Subject};
+use ottla_telemetry::{Collect, Page};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::task::spawn_blocking;
@@ -64,8 +64,9 @@ impl Node {
     /// The overview and the metrics.
     async fn pages(&self) -> (String, String) {
         let telemetry = Arc::clone(self.broker.telemetry());
+        let site = Arc::clone(self.broker.site());
         let both = spawn_blocking(move || {
-            let page = telemetry.status_pages.get().unwrap().render("/", "");
+            let page = site.pages.get().unwrap().render("/", "");
             (page.unwrap().html, telemetry.render(false))
         });
         both.await.unwrap()

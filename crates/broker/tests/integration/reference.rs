@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::Path;
 
-use ottla_broker::config::client_metrics::CLIENT_METRICS_KEYS;
-use ottla_broker::config::{GROUP_KEYS, KEYS, TOPIC_KEYS, docs};
-use ottla_broker::telemetry::catalogue::{CATALOGUE, Kind, Metric};
-use ottla_storage::own_files::{self, Backup, Place};
+use ottla_config::client_metrics::CLIENT_METRICS_KEYS;
+use ottla_config::{GROUP_KEYS, KEYS, TOPIC_KEYS, docs};
+use ottla_telemetry::catalogue::{CATALOGUE, Kind, Metric};
+use ottla_storage::own_files;
+use ottla_storage::own_files::{Backup, Place};
 
 const BEGIN: &str = "<!-- reference: begin -->\n";
 const END: &str = "<!-- reference: end -->\n";

@@ -8,12 +8,13 @@ use std::path::Path;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use nix::sys::signal::Signal;
-use ottla_broker::clock::{Clock, SystemClock};
-use ottla_broker::security::tls::TrialCertificates;
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_security::tls::TrialCertificates;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use crate::support::{self, Process, get};
+use crate::support;
+use crate::support::{Process, get};
 
 fn address(ready: &serde_json::Value, field: &str) -> SocketAddr {
     ready[field].as_str().unwrap().parse().unwrap()

@@ -8,12 +8,12 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use ottla_broker::config::SecuritySettings;
-use ottla_broker::metadata::cache::MetadataCache;
-use ottla_broker::metadata::image::MetadataImage;
-use ottla_broker::metadata::image::acls::StandardAcl;
-use ottla_broker::metadata::record::AccessControlEntryRecord;
-use ottla_broker::security::{Authorizer, Operation, Principal, Resource, ResourceType, Subject};
+use ottla_config::SecuritySettings;
+use ottla_metadata::cache::MetadataCache;
+use ottla_metadata::image::MetadataImage;
+use ottla_metadata::image::acls::StandardAcl;
+use ottla_metadata::record::AccessControlEntryRecord;
+use ottla_security::{Authorizer, Operation, Principal, Resource, ResourceType, Subject};
 use ottla_protocol::testing::{Random, rounds, seed};
 use uuid::Uuid;
 

@@ -5,13 +5,12 @@ use std::process::Stdio;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_broker::config::BrokerConfig;
+use ottla_config::BrokerConfig;
 use ottla_broker::server::RunningBroker;
 use ottla_protocol::api as wire;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::{
-    MetadataRequest, TopicName, metadata_request::MetadataRequestTopic,
-};
+use ottla_protocol::messages::{MetadataRequest, TopicName};
+use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -36,7 +35,7 @@ async fn create(broker: &RunningBroker, client: &str, topic: &'static str) -> Tc
 
 /// The page, if it is found.
 async fn page(broker: &RunningBroker, path: &'static str, query: &'static str) -> Option<String> {
-    let pages = Arc::clone(broker.telemetry().status_pages.get().unwrap());
+    let pages = Arc::clone(broker.site().pages.get().unwrap());
     let page = tokio::task::spawn_blocking(move || pages.render(path, query).unwrap());
     let page = page.await.unwrap();
     page.is_found.then_some(page.html)
@@ -94,7 +93,7 @@ async fn pages_show_topics_and_clients() {
 
 /// The page with the records of `topic`, and whether it is found.
 async fn records(broker: &RunningBroker, topic: &'static str, query: &str) -> (bool, String) {
-    let pages = Arc::clone(broker.telemetry().status_pages.get().unwrap());
+    let pages = Arc::clone(broker.site().pages.get().unwrap());
     let query = query.to_owned();
     let page = tokio::task::spawn_blocking(move || pages.render_records(topic, &query).unwrap());
     let page = page.await.unwrap();

@@ -10,7 +10,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use ottla_broker::security::tls::{Reason, Refusal, TrustManager};
+use ottla_security::tls::{Reason, Refusal, TrustManager};
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::testing::{rounds, seed};
 use rustls::pki_types::{CertificateDer, ServerName};

@@ -1,719 +1,349 @@
-//! Members that share a partition of a log in memory, with the share coordinator behind it.
+//! A shard with its log and a manual clock. After every step the shard is compared with a second one that only replays
+//! the log from the first record that is still needed.
 
-use std::collections::BTreeMap;
-use std::path::Path;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
 
-use ottla_protocol::ids::{Offset, Timestamp};
-use ottla_protocol::record::BatchBuilder;
-use ottla_protocol::record::ValidBatch;
-use ottla_protocol::record::batch::{CRC_AT, CRC_START, HEADER_LEN, crc32c};
-use ottla_protocol::record::record::RecordReader;
-use ottla_storage::append::AppendOrigin;
-use ottla_storage::fs::Source;
-use ottla_storage::{Fs, LogDir};
+use ottla_protocol::ResponseError;
+use ottla_protocol::ResponseError::{FencedLeaderEpoch, FencedStateEpoch, UnknownTopicOrPartition};
+use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp, TopicId};
+use uuid::Uuid;
 
-use super::delayed_share_fetch::{FetchTarget, Fetched, ShareFetch};
-use super::share_partition::{AcknowledgeType, Acknowledgement, Acquire, AcquireMode};
-use super::share_partition_manager::{Dependencies, SharePartitionManager};
-use super::share_session::{Member, SessionPartition};
-use crate::clock::{Clock, SystemClock};
-use crate::config::BrokerConfig;
-use crate::coordinator::loader::{batches, read_range};
-use crate::coordinator::share::coordinator::{self, ShareCoordinator};
-use crate::coordinator::share::message::SharePartitionKey;
-use crate::metadata::cache::MetadataCache;
-use crate::metadata::image::ConfigResource;
-use crate::metadata::record::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
-use crate::metadata::service::MetadataService;
-use crate::metadata::testing::service;
-use crate::metadata::topic_name::SHARE_STATE_TOPIC;
-use crate::partition::manager::PartitionManager;
-use crate::partition::testing::Node;
-use crate::partition::{Isolation, Partition};
-use crate::shutdown::Shutdown;
-use crate::telemetry::Telemetry;
+use super::message::*;
+use super::records::{ShareRecord, StateBatch};
+use super::*;
+use crate::record::{CoordinatorRecord, EncodedRecord};
 
-struct Group {
-    coordinator: Arc<ShareCoordinator>,
-    manager: Arc<SharePartitionManager>,
-    key: SharePartitionKey,
-    partition: Arc<Partition>,
-    config: Arc<BrokerConfig>,
-    node: Node,
+mod deleted_groups;
+mod records;
+mod simulation;
+
+const TOPIC: TopicId = TopicId(Uuid::from_u128(7));
+const CONFIG: ShareConfig = ShareConfig {
+    updates_per_snapshot: 3,
+    cold_snapshot_interval_ms: 1000,
+};
+
+/// A topic with two partitions, and their current leader epoch.
+#[derive(Default)]
+struct TestPartitions(Mutex<i32>);
+
+impl Partitions for TestPartitions {
+    fn leader_epoch(&self, key: &SharePartitionKey) -> Option<LeaderEpoch> {
+        let exists = key.topic_id == TOPIC && (0..2).contains(&key.partition);
+        exists.then_some(LeaderEpoch(*self.0.lock().unwrap()))
+    }
 }
 
-impl Group {
-    /// A group that reads topic `t` from its end.
-    async fn new(overrides: &[(&str, &str)]) -> Self {
-        let config = BrokerConfig::with_overrides(overrides.iter().copied());
-        let mut node = Node::new();
-        node.create_topic("t", 1);
-        node.create_topic("dlq.t", 1);
-        node.create_topic(SHARE_STATE_TOPIC, 2);
-        let group = Self::start(Arc::new(config.unwrap()), node);
-        let created = group.coordinator.initialize(group.key.clone(), 0, -1);
-        created.await.unwrap();
-        group
-    }
+struct Harness {
+    shard: ShareShard,
+    partitions: Arc<TestPartitions>,
+    log: Vec<EncodedRecord>,
+    now: Now,
+    append_failure: Option<AppendFailure>,
+}
 
-    fn start(config: Arc<BrokerConfig>, node: Node) -> Self {
-        let coordinator = ShareCoordinator::new(coordinator::Dependencies {
-            max_content: usize::MAX,
-            metadata: metadata(&node),
-            partitions: Arc::clone(&node.partitions),
-            clock: Arc::new(SystemClock),
-            shutdown: Shutdown::new(),
-            brokers: None,
-        });
-        assert!(coordinator.start());
-        let topic = node.partitions.topic("t").unwrap();
-        let key = SharePartitionKey {
-            group: "g".into(),
-            topic_id: topic.id,
-            partition: 0,
-        };
-        Self {
-            manager: manager(&config, &coordinator, &node),
-            coordinator,
-            key,
-            partition: Arc::clone(topic.partition(0.into()).unwrap()),
-            config,
-            node,
-        }
-    }
+fn shard(partitions: &Arc<TestPartitions>) -> ShareShard {
+    ShareShard::new(CONFIG, Arc::clone(partitions) as _)
+}
 
-    /// The broker after a power failure: what was not flushed is lost.
-    fn power_failure(&self) -> Self {
-        let disk = self.node.disk.crash(1, 0);
-        let fs: Arc<dyn Fs> = Arc::new(disk.clone());
-        let dir = LogDir::open(Arc::clone(&fs), Path::new("/data")).unwrap();
-        let clock: Arc<dyn Clock> = Arc::new(SystemClock);
-        let telemetry = Arc::new(Telemetry::new(&self.config, Arc::clone(&clock)));
-        let (config, image) = (Arc::clone(&self.config), Arc::clone(&self.node.image));
-        let dirs = vec![dir];
-        let partitions = PartitionManager::open(config, clock, telemetry, fs, dirs, vec![], &image);
-        let partitions = Arc::new(partitions.unwrap());
-        partitions.load();
-        let mut node = Node {
-            disk,
-            publishers: vec![Arc::clone(&partitions) as _],
+impl Harness {
+    fn new() -> Self {
+        let partitions = Arc::new(TestPartitions::default());
+        let mut harness = Self {
+            shard: shard(&partitions),
             partitions,
-            image,
-        };
-        node.elect("t", 1);
-        Self::start(Arc::clone(&self.config), node)
-    }
-
-    /// A new process has only what is stored.
-    fn restart(&mut self) {
-        self.manager = manager(&self.config, &self.coordinator, &self.node);
-    }
-
-    /// The first offset that the group is not done with.
-    fn start_offset(&self) -> i64 {
-        self.manager.all()[0].lock().partition.start_offset()
-    }
-
-    /// Wait until the group is done with all records below `offset`.
-    async fn reaches(&self, offset: i64) {
-        while self.start_offset() < offset {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    }
-
-    fn append(&self, records: usize) {
-        let mut batch = BatchBuilder::new();
-        for _ in 0..records {
-            batch.append(Timestamp(5), None, Some(b"v"));
-        }
-        let batch = batch.build().unwrap();
-        let epoch = self.partition.leader_epoch();
-        let origin = AppendOrigin::Client;
-        (self.partition)
-            .append(batch, origin, epoch, Timestamp(5))
-            .unwrap();
-    }
-
-    /// The state of a group without members is forgotten.
-    fn open_session(&self, id: &str) {
-        let member = Member {
-            group: "g".into(),
-            id: id.into(),
-        };
-        let manager = &self.manager;
-        let connection = manager.new_connection();
-        let opened = manager
-            .sessions()
-            .open(&member, connection, self.partitions());
-        opened.unwrap();
-    }
-
-    fn partitions(&self) -> Vec<SessionPartition> {
-        vec![(self.key.topic_id, self.key.partition)]
-    }
-
-    /// Fetch up to `max_records`, as whole batches.
-    async fn fetch(&self, member: &str, max_records: i64, max_wait: Duration) -> Vec<Fetched> {
-        let target = FetchTarget {
-            key: self.key.clone(),
-            partition: Arc::clone(&self.partition),
-        };
-        self.fetch_from(&[target], member, max_records, max_wait)
-            .await
-    }
-
-    async fn fetch_from(
-        &self,
-        targets: &[FetchTarget],
-        member: &str,
-        max_records: i64,
-        max_wait: Duration,
-    ) -> Vec<Fetched> {
-        let request = self.request(member, max_records, max_wait);
-        self.manager.fetch(&request, targets).await.0
-    }
-
-    fn request(&self, member: &str, max_records: i64, max_wait: Duration) -> ShareFetch {
-        ShareFetch {
-            acquire: Acquire {
-                member: member.into(),
-                mode: AcquireMode::BatchOptimized,
-                max_records,
-                batch_size: max_records,
+            log: Vec::new(),
+            now: Now {
+                wall: Timestamp(50_000),
+                monotonic: Deadline(0),
             },
-            settings: self.manager.settings("g"),
-            min_bytes: 1,
-            max_bytes: 1 << 20,
-            max_wait,
-        }
-    }
-
-    /// Fetch records: first offset, last offset, deliveries.
-    async fn acquire(&self, member: &str, max_records: i64) -> Vec<(i64, i64, i16)> {
-        let fetched = self
-            .fetch(member, max_records, Duration::from_millis(20))
-            .await;
-        let records = fetched
-            .into_iter()
-            .flat_map(|(_, records)| records.unwrap().acquired);
-        records
-            .map(|found| (found.first, found.last, found.deliveries))
-            .collect()
-    }
-
-    async fn acknowledge(&self, member: &str, first: i64, last: i64, what: AcknowledgeType) {
-        let acknowledgement = Acknowledgement {
-            first,
-            last,
-            types: &[what],
+            append_failure: None,
         };
-        let settings = self.manager.settings("g");
-        let written = (self.manager).acknowledge(
-            &mut self.manager.writes(),
-            &self.key,
-            member,
-            &[acknowledgement],
-            &settings,
-        );
-        written.await.unwrap();
+        harness.shard.handle_loaded(harness.now);
+        harness
     }
-}
 
-fn metadata(node: &Node) -> MetadataService {
-    MetadataService {
-        cache: Arc::new(MetadataCache::new(Arc::clone(&node.image))),
-        ..service(&[])
+    fn ask(&mut self, request: ShareRequest) -> ShareResponse {
+        self.shard.handle_request(self.now, request, ReplyTo(1));
+        let response = self.execute();
+        self.check_replay();
+        response.expect("a response")
     }
-}
 
-fn manager(
-    config: &Arc<BrokerConfig>,
-    coordinator: &Arc<ShareCoordinator>,
-    node: &Node,
-) -> Arc<SharePartitionManager> {
-    let clock: Arc<dyn Clock> = Arc::new(SystemClock);
-    let dependencies = Dependencies {
-        coordinator: Arc::clone(coordinator),
-        metadata: metadata(node),
-        partitions: Arc::clone(&node.partitions),
-        clock: Arc::clone(&clock),
-        shutdown: Shutdown::new(),
-        telemetry: Arc::new(Telemetry::new(config, clock)),
-        brokers: None,
-    };
-    Arc::new(SharePartitionManager::new(config, dependencies))
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn sixteen_members_get_each_record_once() {
-    const BATCHES: usize = 300;
-    const RECORDS: usize = 7;
-    let group = Arc::new(Group::new(&[]).await);
-    // The group starts at the end of the log.
-    assert_eq!(group.acquire("m", 1).await, []);
-    let members = (0..16).map(|member| {
-        let (group, member) = (Arc::clone(&group), format!("m{member}"));
-        group.open_session(&member);
-        tokio::spawn(async move {
-            let mut accepted = Vec::new();
-            loop {
-                let wait = Duration::from_secs(3);
-                let fetched = group.fetch(&member, 10, wait).await;
-                let Some((_, records)) = fetched.into_iter().next() else {
-                    return accepted;
-                };
-                for found in records.unwrap().acquired {
-                    assert_eq!(found.deliveries, 1);
-                    let what = AcknowledgeType::Accept;
-                    (group.acknowledge(&member, found.first, found.last, what)).await;
-                    accepted.extend(found.first..=found.last);
-                }
-            }
-        })
-    });
-    let members: Vec<_> = members.collect();
-    for _ in 0..BATCHES {
-        group.append(RECORDS);
-        tokio::task::yield_now().await;
-    }
-    let mut owners = BTreeMap::new();
-    for member in members {
-        for offset in member.await.unwrap() {
-            assert_eq!(owners.insert(offset, ()), None, "{offset} came twice");
+    fn sleep(&mut self, ms: i64) {
+        self.now.wall.0 += ms;
+        self.now.monotonic = self.now.monotonic.after_ms(ms);
+        while self
+            .shard
+            .poll_timeout()
+            .is_some_and(|at| at <= self.now.monotonic)
+        {
+            self.shard.handle_timeout(self.now);
+            self.execute();
         }
+        self.check_replay();
     }
-    assert_eq!(owners.len(), BATCHES * RECORDS);
-}
 
-#[tokio::test(flavor = "multi_thread")]
-async fn after_a_restart_only_records_that_were_not_accepted_come_again() {
-    let mut group = Group::new(&[]).await;
-    group.append(10);
-    assert_eq!(
-        group.acquire("a", 10).await,
-        [],
-        "the group starts at the end"
-    );
-    // It stays there, although nothing was acknowledged.
-    group.append(10);
-    group.restart();
-    group.open_session("a");
-    assert_eq!(group.acquire("a", 10).await, [(10, 19, 1)]);
-    group
-        .acknowledge("a", 10, 14, AcknowledgeType::Accept)
-        .await;
-    group
-        .acknowledge("a", 17, 17, AcknowledgeType::Release)
-        .await;
-    group.restart();
-    group.open_session("b");
-    assert_eq!(
-        group.acquire("b", 10).await,
-        [(15, 16, 1), (17, 17, 2), (18, 19, 1)]
-    );
-    group
-        .acknowledge("b", 15, 19, AcknowledgeType::Accept)
-        .await;
-    group.restart();
-    assert_eq!(group.acquire("a", 10).await, []);
-}
+    /// Replace the shard with one that is loaded from the records that are still needed, as after a crash.
+    fn restart(&mut self) {
+        let start = self.shard.redundant.upto().map_or(0, |upto| upto.0);
+        self.shard = shard(&self.partitions);
+        for (record, at) in self.log.iter().zip(0..).filter(|(_, at)| *at >= start) {
+            let record = ShareRecord::decode(&record.key, record.value.as_deref()).unwrap();
+            self.shard.replay(RecordOrigin::at(Offset(at)), record);
+        }
+        self.shard.handle_loaded(self.now);
+        self.execute();
+    }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn records_are_released_with_the_connection() {
-    let group = Group::new(&[]).await;
-    assert_eq!(group.acquire("a", 10).await, []);
-    group.append(3);
-    let member = |id: &str| Member {
-        group: "g".into(),
-        id: id.into(),
-    };
-    let manager = &group.manager;
-    let connection = manager.new_connection();
-    let sessions = manager.sessions();
-    (sessions.open(&member("a"), connection, group.partitions())).unwrap();
-    (sessions.open(&member("b"), manager.new_connection(), group.partitions())).unwrap();
-    assert_eq!(group.acquire("a", 10).await, [(0, 2, 1)]);
-    let waiting = group.fetch("b", 10, Duration::from_secs(30));
-    let disconnect = async {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-        manager.disconnected(connection);
-    };
-    let (fetched, ()) = tokio::join!(waiting, disconnect);
-    let records = fetched.into_iter().next().unwrap().1.unwrap();
-    assert_eq!(records.acquired[0].deliveries, 2);
-    manager.close_session(&member("b"));
-    while !manager.all().is_empty() {
-        // The state is forgotten once it is written.
-        tokio::time::sleep(Duration::from_millis(1)).await;
+    fn execute(&mut self) -> Option<ShareResponse> {
+        let mut reply = None;
+        while let Some(effect) = self.shard.poll_effect() {
+            match effect {
+                Effect::Append { records, then } => {
+                    let outcome = self.append_failure.map_or(Ok(()), Err);
+                    for record in records.into_iter().filter(|_| outcome.is_ok()) {
+                        let at = RecordOrigin::at(Offset(i64::try_from(self.log.len()).unwrap()));
+                        self.log.push(record.encode().unwrap());
+                        self.shard.replay(at, record);
+                    }
+                    self.shard.handle_append(self.now, then, outcome);
+                }
+                Effect::Reply { response, .. } => assert!(reply.replace(response).is_none()),
+                other => panic!("{other:?}"),
+            }
+        }
+        reply
+    }
+
+    /// The records from the redundant offset on contain the whole state.
+    fn check_replay(&self) {
+        let start = self.shard.redundant.upto().map_or(0, |upto| upto.0);
+        let mut reloaded = shard(&self.partitions);
+        for (record, at) in self.log.iter().zip(0..).filter(|(_, at)| *at >= start) {
+            let record = ShareRecord::decode(&record.key, record.value.as_deref()).unwrap();
+            reloaded.replay(RecordOrigin::at(Offset(at)), record);
+        }
+        let current = |shard: &ShareShard| {
+            let states = shard
+                .states
+                .iter()
+                .map(|(key, state)| (key.clone(), state.current.clone()));
+            states.collect::<HashMap<_, _>>()
+        };
+        assert_eq!(current(&self.shard), current(&reloaded));
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_lock_that_times_out_wakes_a_waiting_member() {
-    let group = Group::new(&[("group.share.record.lock.duration.ms", "1000")]).await;
-    assert_eq!(group.acquire("a", 10).await, []);
-    group.append(3);
-    assert_eq!(group.acquire("a", 10).await, [(0, 2, 1)]);
-    let fetched = group.fetch("b", 10, Duration::from_secs(30)).await;
-    let records = fetched.into_iter().next().unwrap().1.unwrap();
-    assert_eq!(records.acquired[0].deliveries, 2);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_group_is_stuck_only_if_records_wait_for_members_that_do_not_fetch() {
-    let group = Group::new(&[]).await;
-    let stuck_after = |seconds| {
-        let now = group.manager.now() + Duration::from_secs(seconds);
-        let problems = group.manager.stuck_groups(now).into_iter();
-        Vec::from_iter(problems.flat_map(|it| it.evidence))
-    };
-    group.open_session("a");
-    assert_eq!(group.acquire("a", 10).await, []);
-    assert!(stuck_after(80).is_empty());
-    group.append(3);
-    assert!(stuck_after(10).is_empty());
-    assert_eq!(stuck_after(80), ["3 unread offsets in t-0"]);
-
-    // The member unsubscribes from the topic.
-    let member = Member {
+fn key(partition: i32) -> SharePartitionKey {
+    SharePartitionKey {
         group: "g".into(),
-        id: "a".into(),
-    };
-    let sessions = group.manager.sessions();
-    sessions.next(&member, 1, &[], &group.partitions()).unwrap();
-    assert!(stuck_after(80).is_empty());
+        topic_id: TOPIC,
+        partition,
+    }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_reset_of_the_offsets_is_noticed() {
-    let group = Group::new(&[]).await;
-    assert_eq!(group.acquire("a", 10).await, []);
-    group.append(3);
-    assert_eq!(group.acquire("a", 10).await, [(0, 2, 1)]);
-    let key = group.key.clone();
-    group.coordinator.initialize(key, 1, 2).await.unwrap();
-    let acknowledgement = Acknowledgement {
-        first: 0,
-        last: 2,
-        types: &[AcknowledgeType::Accept],
-    };
-    let settings = group.manager.settings("g");
-    let written = (group.manager).acknowledge(
-        &mut group.manager.writes(),
-        &group.key,
-        "a",
-        &[acknowledgement],
-        &settings,
-    );
-    assert!(written.await.is_err());
-    assert_eq!(group.acquire("a", 10).await, [(2, 2, 1)]);
+fn initialize(partition: i32, state_epoch: i32, start_offset: i64) -> ShareRequest {
+    ShareRequest::Initialize {
+        key: key(partition),
+        state_epoch,
+        start_offset,
+    }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn after_a_reset_beyond_the_end_released_records_come_again() {
-    let mut group = Group::new(&[]).await;
-    group.append(2);
-    let key = group.key.clone();
-    group.coordinator.initialize(key, 1, 1_000).await.unwrap();
-    group.open_session("a");
-    assert_eq!(group.acquire("a", 10).await, []);
-    group.append(3);
-    assert_eq!(group.acquire("a", 10).await, [(2, 4, 1)]);
-    group.acknowledge("a", 2, 3, AcknowledgeType::Release).await;
-    group.acknowledge("a", 4, 4, AcknowledgeType::Accept).await;
-    group.restart();
-    group.open_session("a");
-    assert_eq!(group.acquire("a", 10).await, [(2, 3, 2)]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn stored_states_beyond_the_end_do_not_hide_those_of_the_next_records() {
-    use crate::coordinator::share::message::StateUpdate;
-    use crate::coordinator::share::records::StateBatch;
-    let mut group = Group::new(&[]).await;
-    group.append(4);
-    let accepted = StateBatch {
-        first_offset: 2,
-        last_offset: 9,
-        delivery_state: 2,
+fn update(epochs: (i32, i32), start_offset: i64, batches: &[(i64, i64, i8)]) -> StateUpdate {
+    let batch = |&(first_offset, last_offset, delivery_state)| StateBatch {
+        first_offset,
+        last_offset,
+        delivery_state,
         delivery_count: 1,
     };
-    let update = StateUpdate {
-        state_epoch: 0,
-        leader_epoch: group.partition.leader_epoch().0,
-        start_offset: 0,
-        delivery_complete_count: 8,
-        batches: vec![accepted],
+    StateUpdate {
+        state_epoch: epochs.0,
+        leader_epoch: epochs.1,
+        start_offset,
+        delivery_complete_count: -1,
+        batches: batches.iter().map(batch).collect(),
+    }
+}
+
+fn write(partition: i32, update: StateUpdate) -> ShareRequest {
+    ShareRequest::Write(key(partition), update)
+}
+
+const DONE: ShareResponse = ShareResponse::Done(Ok(()));
+
+fn failed(error: impl Into<StateError>) -> ShareResponse {
+    ShareResponse::Done(Err(error.into()))
+}
+
+#[test]
+fn updates_are_merged_into_the_state() {
+    let mut harness = Harness::new();
+    assert_eq!(harness.ask(initialize(0, 1, 10)), DONE);
+    for (start, batches) in [
+        (-1, &[(10, 14, 0), (15, 19, 2)][..]),
+        (-1, &[(10, 12, 2)]),
+        (13, &[]),
+        // The fourth update since the snapshot is written as one.
+        (-1, &[(20, 29, 4)]),
+        (16, &[(13, 15, 2)]),
+    ] {
+        assert_eq!(harness.ask(write(0, update((1, 0), start, batches))), DONE);
+    }
+    let ShareResponse::State(Ok(state)) = harness.ask(ShareRequest::Read(key(0), 0)) else {
+        panic!("no state");
     };
-    let key = group.key.clone();
-    group.coordinator.write(key, update).await.unwrap();
-    group.open_session("a");
-    assert_eq!(group.acquire("a", 10).await, [(0, 1, 1)]);
-    group.append(3);
-    assert_eq!(group.acquire("a", 10).await, [(4, 6, 1)]);
-    group.acknowledge("a", 4, 6, AcknowledgeType::Release).await;
-    group.restart();
-    group.open_session("a");
-    assert_eq!(group.acquire("a", 10).await, [(0, 1, 1), (4, 6, 2)]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn records_in_place_of_lost_ones_are_delivered() {
-    let group = Group::new(&[]).await;
-    assert_eq!(group.acquire("a", 10).await, []);
-    group.append(4);
-    group.partition.log().flush().unwrap();
-    group.append(6);
-    group.open_session("a");
-    assert_eq!(group.acquire("a", 10).await, [(0, 9, 1)]);
-    let what = AcknowledgeType::Accept;
-    group.acknowledge("a", 0, 9, what).await;
-    let group = group.power_failure();
-    group.open_session("a");
-    assert_eq!(group.partition.reader().log_end_offset().0, 4);
-    group.append(20);
-    assert_eq!(group.acquire("a", 20).await, [(4, 23, 1)]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn lost_records_are_told_from_later_ones_after_further_restarts() {
-    let group = Group::new(&[]).await;
-    assert_eq!(group.acquire("a", 10).await, []);
-    group.append(4);
-    group.partition.log().flush().unwrap();
-    group.append(6);
-    group.open_session("a");
-    assert_eq!(group.acquire("a", 10).await, [(0, 9, 1)]);
-    group.acknowledge("a", 0, 9, AcknowledgeType::Accept).await;
-    let group = group.power_failure();
-    group.append(20);
-    group.partition.log().flush().unwrap();
-    let group = group.power_failure();
-    group.open_session("a");
-    assert_eq!(group.acquire("a", 20).await, [(4, 23, 1)]);
-    group.acknowledge("a", 4, 23, AcknowledgeType::Accept).await;
-    let group = group.power_failure();
-    assert_eq!(group.acquire("a", 20).await, []);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_start_offset_among_lost_records_is_taken_back_after_further_restarts() {
-    let group = Group::new(&[]).await;
-    group.append(6);
-    let reset = group.coordinator.initialize(group.key.clone(), 1, 6);
-    reset.await.unwrap();
-    let group = group.power_failure();
-    group.append(10);
-    group.partition.log().flush().unwrap();
-    let group = group.power_failure();
-    group.open_session("a");
-    assert_eq!(group.acquire("a", 20).await, [(0, 9, 1)]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_reset_in_the_current_epoch_is_not_taken_back() {
-    let group = Group::new(&[]).await.power_failure();
-    group.append(5);
-    group.append(5);
-    let reset = group.coordinator.initialize(group.key.clone(), 1, 5);
-    reset.await.unwrap();
-    group.open_session("a");
-    assert_eq!(group.acquire("a", 20).await, [(5, 9, 1)]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_fetch_that_waits_over_a_new_epoch_repeats_no_accepted_record() {
-    let mut group = Group::new(&[]).await;
-    group.open_session("a");
-    assert_eq!(group.acquire("a", 10).await, []);
-    let other = group.node.partitions.topic("dlq.t").unwrap();
-    let slow = FetchTarget {
-        key: SharePartitionKey {
-            topic_id: other.id,
-            ..group.key.clone()
-        },
-        partition: Arc::clone(other.partition(0.into()).unwrap()),
-    };
-    let created = group.coordinator.initialize(slow.key.clone(), 0, -1);
-    created.await.unwrap();
-    let target = FetchTarget {
-        key: group.key.clone(),
-        partition: Arc::clone(&group.partition),
-    };
-    let targets = [target, slow];
-    let request = group.request("a", 10, Duration::from_secs(30));
-    let manager = Arc::clone(&group.manager);
-    let mut fetching = std::pin::pin!(manager.fetch(&request, &targets));
-    // It has the state of the first partition, and waits for that of the second.
-    assert!(
-        futures_util::future::poll_immediate(&mut fetching)
-            .await
-            .is_none()
+    assert_eq!((state.state_epoch, state.start_offset), (1, 16));
+    assert_eq!(
+        state.batches,
+        update((0, 0), 0, &[(16, 19, 2), (20, 29, 4)]).batches
     );
-    let new_epoch = group.node.change("t", 0, 1, &[1]);
-    group.node.publish(&[new_epoch]);
-    group.append(3);
-    assert_eq!(fetching.await.0.len(), 1);
-    group.acknowledge("a", 0, 2, AcknowledgeType::Accept).await;
-    group.restart();
-    assert_eq!(group.acquire("a", 10).await, []);
+    let types: Vec<_> = harness.log.iter().map(|record| record.key[1]).collect();
+    assert_eq!(types, [0, 1, 1, 1, 0, 1]);
+    assert_eq!(harness.shard.redundant.upto(), Some(Offset(4)));
 }
 
-/// The group with these configs, and topic `dlq.t` enabled for dead letters.
-fn configured(group: Group, configs: &[(&str, &str)]) -> Group {
-    let Group {
-        config, mut node, ..
-    } = group;
-    let config_record = |of: ConfigResource, name: &str, value: &str| {
-        MetadataRecord::from(ConfigRecord {
-            resource_type: of.resource_type.0,
-            resource_name: of.name,
-            name: name.to_owned(),
-            value: Some(value.to_owned()),
-        })
+#[test]
+fn old_leaders_and_old_states_are_fenced() {
+    let mut harness = Harness::new();
+    let read = |harness: &mut Harness, epoch| match harness.ask(ShareRequest::Read(key(0), epoch)) {
+        ShareResponse::State(state) => state.map(|state| state.state_epoch),
+        other => panic!("{other:?}"),
     };
-    let topic = ConfigResource::topic("dlq.t");
-    let mut records = vec![
-        config_record(topic, "errors.deadletterqueue.group.enable", "true"),
-        FeatureLevelRecord {
-            name: "share.version".to_owned(),
-            feature_level: 2,
-        }
-        .into(),
-    ];
-    let of_group =
-        |(name, value): &(&str, &str)| config_record(ConfigResource::group("g"), name, value);
-    records.extend(configs.iter().map(of_group));
-    node.publish(&records);
-    Group::start(config, node)
-}
-
-/// Values, offset headers and messages of the dead letters.
-fn dead_letters(group: &Group) -> Vec<(Option<String>, String, String)> {
-    let topic = group.node.partitions.topic("dlq.t").unwrap();
-    let partition = topic.partition(0.into()).unwrap();
-    let isolation = Isolation::ReadUncommitted;
-    let slice = partition.read(Offset(0), isolation, 1 << 20, true, Source::Disk);
-    let mut letters = Vec::new();
-    for range in slice.unwrap().ranges {
-        for batch in batches(read_range(&range).unwrap()) {
-            let (header, body) = batch.unwrap();
-            let mut records = RecordReader::new(&header, &body, usize::MAX).unwrap();
-            while let Some(record) = records.next().unwrap() {
-                let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
-                let headers: Vec<_> = record
-                    .headers
-                    .map(|(_, value)| text(value.unwrap()))
-                    .collect();
-                letters.push((
-                    record.value.map(text),
-                    headers[2].clone(),
-                    headers[5].clone(),
-                ));
-            }
-        }
-    }
-    letters
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn rejected_records_come_to_the_dead_letter_topic() {
-    let configs = [
-        ("errors.deadletterqueue.topic.name", "dlq.t"),
-        ("errors.deadletterqueue.copy.record.enable", "true"),
-    ];
-    let group = configured(Group::new(&[]).await, &configs);
-    group.open_session("a");
-    assert_eq!(group.acquire("a", 10).await, []);
-    group.append(5);
-    assert_eq!(group.acquire("a", 10).await, [(0, 4, 1)]);
-    group.acknowledge("a", 0, 2, AcknowledgeType::Reject).await;
-    group.acknowledge("a", 3, 4, AcknowledgeType::Accept).await;
-    group.reaches(5).await;
-    let letter = |offset: &str| {
-        let message = "Offset rejected by client.".to_owned();
-        (Some("v".to_owned()), offset.to_owned(), message)
+    assert_eq!(read(&mut harness, 0), Err(StateError::UninitializedRead));
+    let early = harness.ask(write(0, update((1, 0), -1, &[])));
+    assert_eq!(early, failed(StateError::UninitializedWrite));
+    assert_eq!(harness.ask(initialize(0, 1, -1)), DONE);
+    assert_eq!(read(&mut harness, 5), Ok(1));
+    let records = harness.log.len();
+    assert_eq!(read(&mut harness, 5), Ok(1));
+    assert_eq!(
+        harness.log.len(),
+        records,
+        "the same leader is not stored again"
+    );
+    assert_eq!(read(&mut harness, 4), Err(FencedLeaderEpoch.into()));
+    assert_eq!(
+        harness.ask(write(0, update((1, 4), -1, &[]))),
+        failed(FencedLeaderEpoch)
+    );
+    assert_eq!(harness.ask(write(0, update((1, 5), -1, &[]))), DONE);
+    // The offsets of the group are reset.
+    assert_eq!(harness.ask(initialize(0, 2, 40)), DONE);
+    assert_eq!(harness.ask(initialize(0, 1, 41)), failed(FencedStateEpoch));
+    assert_eq!(
+        harness.ask(write(0, update((1, 5), -1, &[]))),
+        failed(FencedStateEpoch)
+    );
+    assert_eq!(harness.ask(write(0, update((2, 5), -1, &[]))), DONE);
+    let expected = StateSummary {
+        state_epoch: 2,
+        leader_epoch: 0,
+        start_offset: 40,
+        delivery_complete_count: 0,
     };
-    assert_eq!(dead_letters(&group), ["0", "1", "2"].map(letter));
-    // A topic that does not accept dead letters: the record is held until they can be written, even across a restart.
-    let unusable = [("errors.deadletterqueue.topic.name", "t")];
-    let group = configured(group, &unusable);
-    group.open_session("a");
-    group.append(1);
-    assert_eq!(group.acquire("a", 10).await, [(5, 5, 1)]);
-    group.acknowledge("a", 5, 5, AcknowledgeType::Reject).await;
-    tokio::time::sleep(Duration::from_millis(300)).await;
-    assert_eq!(group.start_offset(), 5);
-    let group = configured(group, &configs);
-    group.open_session("a");
-    assert_eq!(group.acquire("a", 10).await, []);
-    group.reaches(6).await;
-    assert_eq!(dead_letters(&group), ["0", "1", "2", "5"].map(letter));
+    let summary = harness.ask(ShareRequest::Summarize(key(0)));
+    assert_eq!(summary, ShareResponse::Summary(Ok(expected)));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_group_gets_past_a_batch_whose_records_are_garbage() {
-    let configs = [
-        ("errors.deadletterqueue.topic.name", "dlq.t"),
-        ("errors.deadletterqueue.copy.record.enable", "true"),
+#[test]
+fn invalid_requests_are_refused() {
+    let mut harness = Harness::new();
+    assert_eq!(harness.ask(initialize(0, 1, 0)), DONE);
+    let table = [
+        (initialize(-1, 1, 0), failed(StateError::NegativePartition)),
+        (initialize(2, 1, 0), failed(UnknownTopicOrPartition)),
+        (initialize(0, -1, 0), failed(StateError::NegativeStateEpoch)),
+        (
+            write(0, update((1, -1), 0, &[])),
+            failed(StateError::NegativeLeaderEpoch),
+        ),
+        (
+            write(0, update((-1, 1), 0, &[])),
+            failed(StateError::NegativeStateEpoch),
+        ),
+        (
+            write(0, update((1, 1), 0, &[(5, 4, 0)])),
+            failed(StateError::InvalidBatch),
+        ),
+        (
+            ShareRequest::Delete(key(-1), 1),
+            failed(StateError::NegativePartition),
+        ),
+        (
+            ShareRequest::Delete(key(2), 1),
+            failed(UnknownTopicOrPartition),
+        ),
+        (
+            ShareRequest::Read(key(0), -1),
+            ShareResponse::State(Err(StateError::NegativeLeaderEpoch)),
+        ),
     ];
-    let group = configured(Group::new(&[]).await, &configs);
-    group.open_session("a");
-    assert_eq!(group.acquire("a", 10).await, []);
-    group.append(1);
-    // Its first record claims the offset of the one before the batch.
-    let mut odd = BatchBuilder::new();
-    odd.append(Timestamp(5), None, Some(b"false"));
-    odd.append(Timestamp(5), None, Some(b"false"));
-    let mut odd = odd.build().unwrap().to_bytes().to_vec();
-    odd[HEADER_LEN + 3] = 1;
-    let crc = crc32c(&odd[CRC_START..]);
-    odd[CRC_AT..CRC_START].copy_from_slice(&crc.to_be_bytes());
-    let odd = ValidBatch::from_trusted_bytes(odd.into()).unwrap();
-    let epoch = group.partition.leader_epoch();
-    (group.partition)
-        .append(odd, AppendOrigin::Client, epoch, Timestamp(5))
-        .unwrap();
-    group.append(1);
-    assert_eq!(group.acquire("a", 10).await.last().unwrap().1, 3);
-    group.acknowledge("a", 0, 3, AcknowledgeType::Reject).await;
-    group.reaches(4).await;
-    let values = dead_letters(&group).into_iter().map(|letter| letter.0);
-    let good = Some("v".to_owned());
-    assert_eq!(values.collect::<Vec<_>>(), [good.clone(), None, None, good]);
+    let records = harness.log.len();
+    for (request, expected) in table {
+        assert_eq!(harness.ask(request.clone()), expected, "{request:?}");
+    }
+    assert_eq!(harness.log.len(), records);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_first_answer_does_not_wait_for_all_partitions() {
-    let group = Group::new(&[]).await;
-    let targets = ["t", "dlq.t"].map(|name| {
-        let topic = group.node.partitions.topic(name).unwrap();
-        let partition = Arc::clone(topic.partition(0.into()).unwrap());
-        let key = SharePartitionKey {
-            topic_id: topic.id,
-            ..group.key.clone()
-        };
-        FetchTarget { key, partition }
-    });
-    for FetchTarget { key, partition } in &targets {
-        let mut batch = BatchBuilder::new();
-        batch.append(Timestamp(5), None, Some(b"v"));
-        let (batch, epoch) = (batch.build().unwrap(), partition.leader_epoch());
-        let appended = partition.append(batch, AppendOrigin::Client, epoch, Timestamp(5));
-        appended.unwrap();
-        let started = group.coordinator.initialize(key.clone(), 1, 0);
-        started.await.unwrap();
+#[test]
+fn a_failed_append_changes_nothing() {
+    let mut harness = Harness::new();
+    assert_eq!(harness.ask(initialize(0, 1, 0)), DONE);
+    harness.append_failure = Some(AppendFailure::Storage);
+    let failure = harness.ask(write(0, update((1, 0), 5, &[])));
+    assert_eq!(failure, failed(ResponseError::NotCoordinator));
+    harness.append_failure = None;
+    let summary = harness.ask(ShareRequest::Summarize(key(0)));
+    assert!(matches!(summary, ShareResponse::Summary(Ok(summary)) if summary.start_offset == 0));
+}
+
+#[test]
+fn deleted_partitions_and_topics_have_no_state() {
+    let mut harness = Harness::new();
+    for partition in 0..2 {
+        assert_eq!(harness.ask(initialize(partition, 1, 0)), DONE);
     }
-    group.open_session("a");
-    let mut answered = Vec::new();
-    for _ in 0..2 {
-        let wait = Duration::from_secs(5);
-        let fetched = group.fetch_from(&targets, "a", 10, wait).await;
-        assert_eq!(fetched.len(), 1);
-        answered.extend(fetched.iter().map(|(target, _)| *target));
+    // A member has joined since the deletion was requested.
+    assert_eq!(harness.ask(ShareRequest::Delete(key(0), 0)), DONE);
+    assert_eq!(harness.shard.entry_count(), 2);
+    assert_eq!(harness.ask(ShareRequest::Delete(key(0), 1)), DONE);
+    assert_eq!(harness.ask(ShareRequest::Delete(key(0), 1)), DONE);
+    assert_eq!(harness.shard.entry_count(), 1);
+    let none = harness.ask(ShareRequest::Summarize(key(0)));
+    assert_eq!(none, ShareResponse::Summary(Ok(StateSummary::NONE)));
+    assert_eq!(
+        harness.ask(ShareRequest::TopicsDeleted([TOPIC].into())),
+        DONE
+    );
+    assert_eq!(harness.shard.entry_count(), 0);
+}
+
+#[test]
+fn records_before_the_oldest_snapshot_become_redundant() {
+    let mut harness = Harness::new();
+    assert_eq!(harness.ask(initialize(0, 1, 0)), DONE);
+    for _ in 0..9 {
+        assert_eq!(harness.ask(initialize(1, 1, 0)), DONE);
     }
-    answered.sort();
-    assert_eq!(answered, [0, 1]);
+    // The first partition does not change, so its snapshot keeps the whole log.
+    assert_eq!(harness.shard.redundant.upto(), None);
+    harness.sleep(1000);
+    assert_eq!(harness.shard.redundant.upto(), Some(Offset(10)));
+    let records = harness.log.len();
+    harness.sleep(5000);
+    assert_eq!(harness.log.len(), records, "nothing has changed since");
+}
+
+#[test]
+fn offsets_are_set_with_the_current_leader_epoch() {
+    let mut harness = Harness::new();
+    *harness.partitions.0.lock().unwrap() = 3;
+    assert_eq!(harness.ask(initialize(0, 1, 70)), DONE);
+    harness.restart();
+    let ShareResponse::Summary(Ok(summary)) = harness.ask(ShareRequest::Summarize(key(0))) else {
+        panic!("no summary");
+    };
+    assert_eq!((summary.start_offset, summary.leader_epoch), (70, 3));
 }

@@ -16,12 +16,13 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use tokio::net::TcpStream;
 use tower_service::Service;
+use ottla_runtime::platform;
 
 use super::credentials::Credentials;
 use super::options::AwsOptions;
 use crate::error::BoxError;
-use crate::platform;
-use crate::proxy::{self, Proxy, ProxyProtocol};
+use crate::proxy;
+use crate::proxy::{Proxy, ProxyProtocol};
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 /// Little unsent data stays in the kernel, so that an upload whose bytes were all written is nearly done. Otherwise a slow

@@ -15,8 +15,7 @@ use hyper::http::uri::Authority;
 use hyper::{StatusCode, Uri};
 use object_store::client::{HttpError, HttpErrorKind};
 use object_store::{BackoffConfig, RetryConfig};
-
-use crate::lock::lock;
+use ottla_storage::lock::lock;
 
 /// The library repeats no request whose first attempt began longer ago than this. On a slow link one attempt takes
 /// minutes, so only the number of attempts is meant to be a limit. `transport.rs` ends a request that makes no progress.

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-use crate::metadata::image::{ClientQuotaEntity, ClientQuotasImage};
+use ottla_metadata::image::{ClientQuotaEntity, ClientQuotasImage};
 
 /// Quota types. If two have the same throttle time, the later one is reported, as in Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,9 +2,10 @@
 
 use std::cmp::Ordering;
 
+use ottla_telemetry::{Collect, Name, Page};
+
 use super::rate::Windows;
 use super::{ClientQuotas, QuotaEntity, QuotaKind, lock};
-use crate::telemetry::{Collect, Name, Page};
 
 /// Windows for the average throttle time (`metrics.num.samples`, `metrics.sample.window.ms`).
 pub(super) const WINDOWS: Windows = Windows {

@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use ottla_protocol::ids::{BrokerId, PartitionIndex};
+use ottla_config::QuotaSettings;
+use ottla_storage::lock::lock;
 
 use super::rate::{Rate, Windows};
-use crate::config::QuotaSettings;
-use crate::lock::lock;
 
 /// No limit.
 const UNLIMITED: i64 = i64::MAX;

@@ -1,7 +1,8 @@
-use super::*;
-use crate::clock::ManualClock;
-use crate::metadata::record::{ClientQuotaRecord, EntityData, MetadataRecord};
+use ottla_runtime::clock::ManualClock;
+use ottla_metadata::record::{ClientQuotaRecord, EntityData, MetadataRecord};
 use ottla_protocol::ids::Timestamp;
+
+use super::*;
 
 const CLIENT: QuotaClient<'_> = QuotaClient {
     user: "ANONYMOUS",
@@ -17,7 +18,7 @@ struct Fixture {
 impl Fixture {
     fn new() -> Self {
         let clock = Arc::new(ManualClock::new(Timestamp(1_000_000)));
-        let settings = crate::config::BrokerConfig::with_overrides([]).unwrap();
+        let settings = ottla_config::BrokerConfig::with_overrides([]).unwrap();
         Self {
             quotas: Arc::new(ClientQuotas::new(&settings.quotas, clock.clone())),
             clock,
@@ -182,7 +183,7 @@ fn connection_rate_is_limited_per_address() {
 
 #[test]
 fn busiest_entities_are_exported_with_rate_and_throttle_time() {
-    use crate::telemetry::{Collect, Page};
+    use ottla_telemetry::{Collect, Page};
     let mut fixture = Fixture::new();
     fixture.set(("client-id", None), "producer_byte_rate", Some(100.0));
     for number in 0..150 {

@@ -62,25 +62,21 @@ impl Throttle {
     }
 
     /// Note that a node has sent the request for itself, so the quotas for bytes and for request time do not apply.
-    #[doc(hidden)]
     pub fn set_of_node(&self) {
         self.is_of_node.store(true, Ordering::Relaxed);
     }
 
     /// See [`Self::set_of_node`].
-    #[doc(hidden)]
     pub fn is_of_node(&self) -> bool {
         self.is_of_node.load(Ordering::Relaxed)
     }
 
     /// Note that the sender says that it is a node, but lacks the permission. Quotas apply, but it is no refused client.
-    #[doc(hidden)]
     pub fn set_of_denied_node(&self) {
         self.is_of_denied_node.store(true, Ordering::Relaxed);
     }
 
     /// See [`Self::set_of_denied_node`].
-    #[doc(hidden)]
     pub fn is_of_denied_node(&self) -> bool {
         self.is_of_denied_node.load(Ordering::Relaxed)
     }

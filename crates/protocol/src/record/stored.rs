@@ -39,7 +39,6 @@ impl BatchHeader {
     }
 
     /// Whether records were removed from this batch, or between the offset `next` and this batch.
-    #[doc(hidden)]
     pub fn is_thinned_after(&self, next: Offset) -> bool {
         let is_whole = self.records_count() > self.last_offset_delta();
         !self.is_legacy() && (self.base_offset() > next || !is_whole)

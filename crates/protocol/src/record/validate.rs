@@ -141,7 +141,6 @@ impl ValidBatch {
     }
 
     /// As [`Self::check`], and shows each record to `visit`, once or twice.
-    #[doc(hidden)]
     pub fn check_each(
         records: Bytes,
         rules: &BatchRules,

@@ -59,7 +59,6 @@ pub fn decode<M: ApiMessage>(input: &mut impl ByteBuf, version: i16) -> anyhow::
 ///     DescribeLogDirsRequest => DescribeLogDirsResponse: key 35, versions 0-5, flexible 2+;
 /// }
 /// ```
-#[doc(hidden)]
 #[macro_export]
 macro_rules! __apis {
     ($(

@@ -140,7 +140,6 @@ fn camel_case(name: &str) -> String {
 }
 
 /// Generates structs from tables of fields; see [`crate::schema`].
-#[doc(hidden)]
 #[macro_export]
 macro_rules! __messages {
     ($(

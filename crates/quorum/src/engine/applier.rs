@@ -13,12 +13,10 @@ use futures_util::{Stream, StreamExt};
 use openraft::RaftSnapshotBuilder;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use ottla_storage::File;
+use ottla_storage::lock::lock;
 
 use super::disk::{Disk, Parts};
-use crate::lock::lock;
-use crate::raft_types::{
-    Companion, LeaderId, LogId, Membership, Payload, SnapshotMeta, StoredMembership, Types,
-};
+use crate::raft_types::{Companion, LeaderId, LogId, Membership, Payload, SnapshotMeta, StoredMembership, Types};
 use crate::state_machine::SnapshotWriter;
 use crate::store::log::weight;
 

@@ -9,7 +9,8 @@
 
 use std::sync::Mutex;
 
-use crate::lock::lock;
+use ottla_storage::lock::lock;
+
 use crate::raft_types::LogId;
 
 /// Why a member stops that has applied an entry which its leader lacks.

@@ -11,12 +11,12 @@ use ottla_storage::fs::write_all_at;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use uuid::Uuid;
+use ottla_storage::lock::lock;
 
 use super::Raft;
 use super::applier::{Snapshot, SnapshotFile};
 use super::commits::{HeardCommit, contradict};
 use super::disk::{Disk, blocking};
-use crate::lock::lock;
 use crate::member::{Group, MemberId};
 use crate::message::{Candidacy, Message, Piece, Response};
 use crate::raft_types::{LogId, Types, Vote};

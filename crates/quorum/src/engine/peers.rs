@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::time::Instant;
+use ottla_storage::lock::lock;
 
 use crate::formation::report::{Answer, Report};
-use crate::lock::lock;
 use crate::member::{Group, MemberId, Peer, Seat};
 use crate::message::{Message, Request, Response};
 use crate::settings::Settings;

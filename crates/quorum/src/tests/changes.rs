@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex};
 use ottla_protocol::ids::BrokerId;
 use ottla_storage::Fs;
 use ottla_storage::fs::crash::CrashFs;
+use ottla_storage::lock::lock;
 
 use super::cluster::{Cluster, seconds};
 use super::{DIR, peer};
-use crate::lock::lock;
 use crate::{ChangeError, Phase, Problem, StoreError, inspect, recover};
 
 fn add(cluster: &mut Cluster, node: i32) -> Result<(), ChangeError> {

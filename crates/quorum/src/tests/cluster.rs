@@ -21,16 +21,13 @@ use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::fs::fault::{Fault, FaultFs};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
+use ottla_storage::lock::lock;
 
 use super::ledger::{History, Invariant, Ledger, Promise, Signs};
 use super::{DIR, peer};
-use crate::lock::lock;
 use crate::message::{Message, Request, Response};
 use crate::store::Store;
-use crate::{
-    CallError, ConnectError, Contact, Elections, Lane, Mandate, Peer, Phase, Problem, ProposeError,
-    Quorum, Settings, StartError, State, Status, Transport,
-};
+use crate::{CallError, ConnectError, Contact, Elections, Lane, Mandate, Peer, Phase, Problem, ProposeError, Quorum, Settings, StartError, State, Status, Transport};
 
 pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 const STEP: Duration = Duration::from_millis(20);

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use ottla_storage::fs::{OpenMode, read_small, read_up_to, remove_if_exists, write_atomically};
 use ottla_storage::{File, Fs};
 use uuid::Uuid;
+use ottla_storage::lock::lock;
 
 use crate::codec::{Codec, Kind, content, seal_with};
-use crate::lock::lock;
 use crate::member::MemberId;
 use crate::raft_types::{LogId, Vote};
 use crate::state_machine::{Founded, Origin, SnapshotWriter, StateMachine};

@@ -1,6 +1,7 @@
 //! The files of a voter under power cuts, full disks and damage.
 
-use std::io::{self, ErrorKind};
+use std::io;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
@@ -9,11 +10,11 @@ use ottla_storage::Fs;
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::fs::fault::{Fault, FaultFs};
 use ottla_storage::fs::{OpenMode, read_small, write_all_at, write_atomically};
+use ottla_storage::lock::lock;
 
 use super::{DIR, companion, entry, group, log_id, member};
 use crate::codec::checksum;
 use crate::limits::BATCH_LEN;
-use crate::lock::lock;
 use crate::raft_types::{Companion, Entry, LogId, Vote};
 use crate::store::{DIR_NAME, IDENTITY, Identity, LOG, SNAPSHOT, Store, StoreError, VOTE};
 

@@ -11,10 +11,10 @@ use ottla_protocol::ids::BrokerId;
 use ottla_storage::OsFs;
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
+use ottla_storage::lock::lock;
 
 use super::ledger::{History, Ledger, Signs};
 use super::{peer, seat};
-use crate::lock::lock;
 use crate::{CallError, Elections, Lane, Quorum, Settings, Transport};
 
 /// The voters by address, which call each other directly.

@@ -9,13 +9,13 @@ use futures_util::future::BoxFuture;
 use ottla_protocol::ids::BrokerId;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
+use ottla_storage::lock::lock;
 
 use super::Voter;
 use crate::engine::{Engine, Failure};
 use crate::formation::changes::{addition, next_leader, removal};
 use crate::formation::view::View;
 use crate::limits::MAX_ENTRY_LEN;
-use crate::lock::lock;
 use crate::member::{MemberId, Peer, Seat};
 use crate::message::{Request, Response};
 use crate::quorum::{ChangeError, NotLeader, ProposeError, Quorum, TransferError};

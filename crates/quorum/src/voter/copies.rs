@@ -8,12 +8,12 @@ use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
 use tokio::time::sleep;
+use ottla_storage::lock::lock;
 
 use super::Voter;
 use crate::engine::disk::Disk;
 use crate::formation::report::{Report, Standing, reports, silent};
 use crate::formation::view::View;
-use crate::lock::lock;
 use crate::member::Peer;
 
 impl Voter {

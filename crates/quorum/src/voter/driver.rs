@@ -11,6 +11,7 @@ use ottla_storage::fs::is_no_space;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
+use ottla_storage::lock::lock;
 
 use super::{StartError, Voter, open};
 use crate::engine::Engine;
@@ -19,7 +20,6 @@ use crate::formation::changes::next_change;
 use crate::formation::founding::{Step, next_step};
 use crate::formation::report::{Report, reports};
 use crate::limits::MAX_TEXT_LEN;
-use crate::lock::lock;
 use crate::member::{Group, MemberId, Peer, Seat};
 use crate::problem::Problem;
 use crate::raft_types::{Companion, LeaderId, LogId, SnapshotMeta, StoredMembership, sole_voter};

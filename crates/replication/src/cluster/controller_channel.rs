@@ -9,9 +9,9 @@ use std::time::Duration;
 use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
+use ottla_client::{ClientConfig, ClientError, Connection, Errand};
 
 use super::leader::Leader;
-use crate::client::{ClientConfig, ClientError, Connection, Errand};
 
 /// How long a controller may take for a response (`controller.socket.timeout.ms`).
 const RESPONSE_LIMIT: Duration = Duration::from_secs(30);

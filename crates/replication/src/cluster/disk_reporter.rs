@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_disks::{OttlaDisksRequest, OttlaDisksResponse};
+use ottla_client::ClientError;
 
 use super::controller_channel::ControllerChannel;
-use crate::client::ClientError;
 
 /// A report that takes longer is outdated.
 const LIMIT: Duration = Duration::from_secs(5);

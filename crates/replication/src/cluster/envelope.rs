@@ -7,10 +7,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use ottla_protocol::api::{DecodeError, EncodeError, PREFIX_LEN, decode_response, encode_request};
 use ottla_protocol::kafka_protocol::protocol::{Encodable, Request, StrBytes};
 use ottla_protocol::messages::{DefaultPrincipalData, EnvelopeRequest};
-
-use crate::client::ClientError;
-use crate::metadata::controller_client::Requester;
-use crate::metadata::group_acls::GROUPS_TAG;
+use ottla_client::ClientError;
+use ottla_metadata::controller_client::Requester;
+use ottla_metadata::group_acls::GROUPS_TAG;
 
 /// Version of `DefaultPrincipalData`.
 const PRINCIPAL_VERSION: i16 = 0;

@@ -11,8 +11,7 @@ use std::collections::BTreeMap;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch};
-
-use crate::config::Endpoint;
+use ottla_config::Endpoint;
 
 /// The active controller.
 #[derive(Clone, Debug, PartialEq, Eq)]

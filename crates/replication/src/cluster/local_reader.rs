@@ -14,22 +14,22 @@ use ottla_storage::backup::MetadataLogFiles;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::sleep;
+use ottla_runtime::computation::spawn;
+use ottla_config::Endpoint;
+use ottla_metadata::cache::MetadataCache;
+use ottla_controller::server::{ControllerServer, observed};
+use ottla_metadata::delta::MetadataDelta;
+use ottla_metadata::error::MetadataError;
+use ottla_metadata::image::MetadataImage;
+use ottla_metadata::metadata_publisher::MetadataPublisher;
+use ottla_controller::voter::applied::Applied;
+use ottla_controller::voter::leadership::Leadership;
+use ottla_runtime::shutdown::Shutdown;
 
 use super::detour::{Detour, Route};
 use super::leader::Leader;
 use super::reader::MetadataReader;
 use super::status::MemberStatus;
-use crate::computation::spawn;
-use crate::config::Endpoint;
-use crate::metadata::cache::MetadataCache;
-use crate::metadata::controller_server::{ControllerServer, observed};
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::error::MetadataError;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::metadata_publisher::MetadataPublisher;
-use crate::metadata::voter::applied::Applied;
-use crate::metadata::voter::leadership::Leadership;
-use crate::shutdown::Shutdown;
 
 /// The pause before another detour after one has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);

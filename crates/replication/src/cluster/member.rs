@@ -5,53 +5,53 @@
 //! the broker asks to be unfenced.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::panic::{self, AssertUnwindSafe};
+use std::{fmt, panic, thread};
+use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_presence::OttlaPresenceRequest;
 use ottla_protocol::ids::{BrokerId, Offset};
-use ottla_protocol::messages::{
-    BrokerRegistrationRequest, DescribeClusterRequest, DescribeClusterResponse,
-};
+use ottla_protocol::messages::{BrokerRegistrationRequest, DescribeClusterRequest, DescribeClusterResponse};
 use ottla_storage::backup::MetadataLogFiles;
 use ottla_storage::fs::Fs;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
+use ottla_client::{ClientConfig, ClientError, Connection, check};
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
+use ottla_config::{BrokerConfig, Endpoint, SecurityProtocol};
+use ottla_storage::lock::lock;
+use ottla_metadata::broker_epoch::BrokerEpoch;
+use ottla_metadata::cache::MetadataCache;
+use ottla_metadata::controller_client::ControllerCall;
+use ottla_controller::server::ControllerServer;
+use ottla_metadata::error::MetadataError;
+use ottla_metadata::image::{ConfigResource, MetadataImage};
+use ottla_metadata::metadata_publisher::MetadataPublisher;
+use ottla_metadata::quorum::Identity;
+use ottla_controller::raft_log::{FollowedLog, LogReplay, MetadataLogConfig, MetadataLogError};
+use ottla_metadata::record::MetadataRecord;
+use ottla_runtime::shutdown::Shutdown;
+use ottla_telemetry::Health;
 
 use super::controller_channel::ControllerChannel;
 use super::detour::Route;
 use super::disk_reporter::DiskReporter;
 use super::fetch::Reader;
-use super::lifecycle::manager::{self, LifecycleManager, ReadDirectories};
+use super::lifecycle::manager;
+use super::lifecycle::manager::{LifecycleManager, ReadDirectories};
 use super::local_reader::LocalReader;
-use super::observer::{self, Observer};
-use super::presence::{self, ReadLogs};
+use super::{observer, presence};
+use super::observer::Observer;
+use super::presence::ReadLogs;
 use super::reader::MetadataReader;
 use super::registration_tracker::RegistrationTracker;
 use super::remote_controller::RemoteController;
 use super::status::MemberStatus;
-use crate::client::{ClientConfig, ClientError, Connection, check};
-use crate::clock::Clock;
-use crate::computation::spawn;
-use crate::config::{BrokerConfig, Endpoint, SecurityProtocol};
-use crate::lock::lock;
-use crate::metadata::broker_epoch::BrokerEpoch;
-use crate::metadata::cache::MetadataCache;
-use crate::metadata::controller_client::ControllerCall;
-use crate::metadata::controller_server::ControllerServer;
-use crate::metadata::error::MetadataError;
-use crate::metadata::image::{ConfigResource, MetadataImage};
-use crate::metadata::metadata_publisher::MetadataPublisher;
-use crate::metadata::quorum::Identity;
-use crate::metadata::raft_log::{FollowedLog, LogReplay, MetadataLogConfig, MetadataLogError};
-use crate::metadata::record::MetadataRecord;
-use crate::shutdown::Shutdown;
-use crate::telemetry::Health;
 
 /// The pause between two attempts to learn the cluster id.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -415,7 +415,6 @@ impl Membership {
     }
 
     /// The way for this broker's reports to a controller that heals.
-    #[doc(hidden)]
     pub fn disk_reporter(&self) -> DiskReporter {
         DiskReporter(self.channel.sibling())
     }

@@ -16,26 +16,24 @@ use ottla_storage::backup::MetadataLogFiles;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
+use ottla_client::{ClientConfig, ClientError, Connection};
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
+use ottla_config::{BrokerConfig, Endpoint};
+use ottla_metadata::cache::{MetadataCache, ObservedQuorum};
+use ottla_metadata::error::MetadataError;
+use ottla_metadata::image::MetadataImage;
+use ottla_metadata::loader::MetadataLoader;
+use ottla_metadata::metadata_publisher::MetadataPublisher;
+use ottla_controller::raft_log::{FollowedLog, MetadataLogError};
+use ottla_metadata::snapshot::SnapshotId;
+use ottla_metadata::snapshot::download::SnapshotDownload;
+use ottla_runtime::shutdown::Shutdown;
 
-use super::fetch::{
-    FETCH, FETCH_SNAPSHOT, Fetched, Piece, Position, Reader, read_fetch, read_snapshot,
-};
+use super::fetch::{FETCH, FETCH_SNAPSHOT, Fetched, Piece, Position, Reader, read_fetch, read_snapshot};
 use super::leader::{Leader, LeaderFinder, Named, Verdict};
 use super::reader::MetadataReader;
 use super::status::MemberStatus;
-use crate::client::{ClientConfig, ClientError, Connection};
-use crate::clock::Clock;
-use crate::computation::spawn;
-use crate::config::{BrokerConfig, Endpoint};
-use crate::metadata::cache::{MetadataCache, ObservedQuorum};
-use crate::metadata::error::MetadataError;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::loader::MetadataLoader;
-use crate::metadata::metadata_publisher::MetadataPublisher;
-use crate::metadata::raft_log::{FollowedLog, MetadataLogError};
-use crate::metadata::snapshot::SnapshotId;
-use crate::metadata::snapshot::download::SnapshotDownload;
-use crate::shutdown::Shutdown;
 
 /// The pause after the first failed attempt; it doubles up to [`MAX_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(20);

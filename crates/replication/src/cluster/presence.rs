@@ -7,27 +7,23 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ottla_protocol::declared::ottla_presence::{
-    OttlaPresenceRequest, OttlaPresenceResponse, OttlaReplicaLog,
-};
+use ottla_protocol::declared::ottla_presence::{OttlaPresenceRequest, OttlaPresenceResponse, OttlaReplicaLog};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_protocol::messages::broker_registration_request::Feature;
 use tokio::time::{sleep, timeout};
+use ottla_client::{ClientConfig, ClientError, Connection};
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
+use ottla_config::{BrokerConfig, Endpoint};
+use ottla_metadata::broker_epoch::BrokerEpoch;
+use ottla_metadata::features::{FLUSH_FEATURE, MAJORITY_FEATURE, PRESENCE_FEATURE, PRESENCE_INTERVAL, REASSIGNMENT_FEATURE, REPLICA_FIELDS_FEATURE};
+use ottla_controller::decisions::SCHEMAS_FEATURE;
+use ottla_metadata::group_acls::{GROUPS_CLAIM_FEATURE, GROUPS_FEATURE};
+use ottla_metadata::replication_settings;
+use ottla_runtime::shutdown::Shutdown;
 
 use super::controller_channel::CurrentLeader;
-use crate::client::{ClientConfig, ClientError, Connection};
-use crate::clock::Clock;
-use crate::computation::spawn;
-use crate::config::{BrokerConfig, Endpoint};
-use crate::metadata::broker_epoch::BrokerEpoch;
-use crate::metadata::controller::{
-    FLUSH_FEATURE, MAJORITY_FEATURE, PRESENCE_FEATURE, PRESENCE_INTERVAL, REASSIGNMENT_FEATURE,
-    REPLICA_FIELDS_FEATURE, SCHEMAS_FEATURE,
-};
-use crate::metadata::group_acls::{GROUPS_CLAIM_FEATURE, GROUPS_FEATURE};
-use crate::metadata::replication_settings;
-use crate::shutdown::Shutdown;
 
 /// How long a voter may take to accept a connection, or to answer. After that another connection is tried.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);

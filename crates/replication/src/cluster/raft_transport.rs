@@ -15,12 +15,11 @@ use ottla_protocol::schema::Blob;
 use ottla_quorum::{CallError, ConnectError, Lane, Transport};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, sleep};
-
-use crate::client::{ClientConfig, ClientError, Connection};
-use crate::computation::spawn;
-use crate::config::Endpoint;
-use crate::lock::lock;
-use crate::metadata::voter::counters::VoterCounters;
+use ottla_client::{ClientConfig, ClientError, Connection};
+use ottla_runtime::computation::spawn;
+use ottla_config::Endpoint;
+use ottla_storage::lock::lock;
+use ottla_controller::voter::counters::VoterCounters;
 
 /// Maximum number of connections of one lane to one address.
 const CONNECTIONS: usize = 3;
@@ -51,7 +50,6 @@ struct Route {
 }
 
 /// Why a call to another voter has failed.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CallFailure {
     /// It names the address.
@@ -71,7 +69,6 @@ impl RaftTransport {
     }
 
     /// Why the latest calls for votes and formation have failed.
-    #[doc(hidden)]
     pub fn failures(&self) -> Vec<CallFailure> {
         let routes = lock(&self.routes);
         let of_control = routes

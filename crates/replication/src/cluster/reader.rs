@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use ottla_storage::backup::MetadataLogFiles;
-
-use crate::metadata::cache::MetadataCache;
-use crate::metadata::error::MetadataError;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::metadata_publisher::MetadataPublisher;
-use crate::shutdown::Shutdown;
+use ottla_metadata::cache::MetadataCache;
+use ottla_metadata::error::MetadataError;
+use ottla_metadata::image::MetadataImage;
+use ottla_metadata::metadata_publisher::MetadataPublisher;
+use ottla_runtime::shutdown::Shutdown;
 
 /// Reads the committed metadata on a thread that may block. A broker that starts calls [`Self::catch_up`] first, which only
 /// builds the image; once its parts exist, they get it by [`Self::publish_first`], and later changes by [`Self::run`].

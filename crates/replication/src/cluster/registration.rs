@@ -5,9 +5,8 @@
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::BrokerRegistrationRequest;
-
-use crate::metadata::image::FeaturesImage;
-use crate::metadata::record::{METADATA_VERSION_FEATURE, MetadataVersion};
+use ottla_metadata::image::FeaturesImage;
+use ottla_metadata::record::{METADATA_VERSION_FEATURE, MetadataVersion};
 
 /// Explain the refusal of `request` in one line. `finalized` has the levels of the cluster as far as they are known.
 pub(super) fn explain(
@@ -85,8 +84,8 @@ mod tests {
     use ottla_protocol::messages::broker_registration_request::Feature;
 
     use super::*;
-    use crate::metadata::image::MetadataImage;
-    use crate::metadata::record::FeatureLevelRecord;
+    use ottla_metadata::image::MetadataImage;
+    use ottla_metadata::record::FeatureLevelRecord;
 
     fn finalized(levels: &[(&str, i16)]) -> FeaturesImage {
         let mut image = MetadataImage::default();

@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use ottla_config::key_name;
 use ottla_protocol::ids::BrokerId;
+use ottla_metadata::delta::MetadataDelta;
+use ottla_metadata::image::MetadataImage;
+use ottla_metadata::metadata_publisher::MetadataPublisher;
+use ottla_metadata::record::MetadataVersion;
 
 use super::lifecycle::manager::LifecycleManager;
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::metadata_publisher::MetadataPublisher;
-use crate::metadata::record::MetadataVersion;
 
 /// Watches `metadata.version` and the broker's cordons, and keeps its registration up to date.
 pub(super) struct RegistrationTracker {
@@ -58,9 +58,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::metadata::record::{
-        FeatureLevelRecord, METADATA_VERSION_FEATURE, RegisterBrokerRecord,
-    };
+    use ottla_metadata::record::{FeatureLevelRecord, METADATA_VERSION_FEATURE, RegisterBrokerRecord};
 
     #[test]
     fn directories_are_missing_from_the_level_on_that_needs_them() {

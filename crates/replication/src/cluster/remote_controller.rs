@@ -12,26 +12,22 @@ use bytes::Bytes;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::kafka_protocol::protocol::Request;
-use ottla_protocol::messages::{
-    CreateTopicsResponse, DescribeQuorumResponse, EnvelopeRequest, EnvelopeResponse,
-};
+use ottla_protocol::messages::{CreateTopicsResponse, DescribeQuorumResponse, EnvelopeRequest, EnvelopeResponse};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
+use ottla_client::{ClientError, Connection};
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
+use ottla_config::mirror_topic::SOURCE;
+use ottla_metadata::cache::MetadataCache;
+use ottla_metadata::api_error::ApiError;
+use ottla_metadata::controller_client::{ControllerCall, ControllerRequest, ControllerResponse, Requester};
+use ottla_runtime::shutdown::Shutdown;
+use ottla_telemetry::log::Repeats;
 
 use super::controller_channel::ControllerChannel;
 use super::envelope;
 use super::lifecycle::manager::LifecycleManager;
-use crate::client::{ClientError, Connection};
-use crate::clock::Clock;
-use crate::computation::spawn;
-use crate::config::mirror_topic::SOURCE;
-use crate::metadata::cache::MetadataCache;
-use crate::metadata::controller::ApiError;
-use crate::metadata::controller_client::{
-    ControllerCall, ControllerRequest, ControllerResponse, Requester,
-};
-use crate::shutdown::Shutdown;
-use crate::telemetry::log::Repeats;
 
 /// How long a request waits for an active controller to answer.
 const LIMIT: Duration = Duration::from_secs(60);

@@ -3,10 +3,10 @@
 use std::sync::Mutex;
 
 use arc_swap::ArcSwap;
+use ottla_storage::lock::lock;
+use ottla_metadata::image::FeaturesImage;
 
 use super::lifecycle::Phase;
-use crate::lock::lock;
-use crate::metadata::image::FeaturesImage;
 
 /// This broker's standing in its cluster, shared between threads.
 #[derive(Debug)]

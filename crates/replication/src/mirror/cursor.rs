@@ -11,13 +11,14 @@ use std::time::Duration;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_client::mirror::batches;
+use ottla_client::mirror::batches::{Batch, Unusable};
+use ottla_client::mirror::comparison::equal_records;
+use ottla_partition::NotAppended;
+use ottla_partition::pending_commits::PendingCommits;
 
-use super::batches::{self, Batch, Unusable};
-use super::comparison::equal_records;
 use super::open_transactions::{abort_markers, open_producers};
 use super::progress::{Condition, LedPartition, Stop};
-use crate::partition::NotAppended;
-use crate::partition::pending_commits::PendingCommits;
 
 /// The pause before a waiting partition tries again.
 const RETRY: Duration = Duration::from_secs(1);

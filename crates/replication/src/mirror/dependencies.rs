@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use crate::client::Brokers;
-use crate::clock::Clock;
-use crate::config::mirror_topic::Mirror;
-use crate::coordinator::group::coordinator::GroupCoordinator;
-use crate::coordinator::group::lag::Leaders;
-use crate::coordinator::share::coordinator::ShareCoordinator;
-use crate::metadata::service::MetadataService;
-use crate::partition::manager::PartitionManager;
-use crate::partition::topic::Topic;
-use crate::share::share_partition_manager::SharePartitionManager;
-use crate::shutdown::Shutdown;
+use ottla_client::Brokers;
+use ottla_runtime::clock::Clock;
+use ottla_config::mirror_topic::Mirror;
+use ottla_coordinator::group::coordinator::GroupCoordinator;
+use ottla_coordinator::group::lag::Leaders;
+use ottla_coordinator::share::coordinator::ShareCoordinator;
+use ottla_metadata::service::MetadataService;
+use ottla_partition::manager::PartitionManager;
+use ottla_partition::topic::Topic;
+use ottla_coordinator::share_partition::share_partition_manager::SharePartitionManager;
+use ottla_runtime::shutdown::Shutdown;
 
 pub struct Dependencies {
     pub metadata: MetadataService,

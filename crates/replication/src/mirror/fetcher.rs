@@ -8,18 +8,16 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla_protocol::messages::{
-    BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, TopicName,
-};
+use ottla_protocol::messages::{BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, TopicName};
 use uuid::Uuid;
+use ottla_client::{OffsetSpec, topic_name};
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::in_order::InOrder;
+use ottla_partition::follower::LogPosition;
+use ottla_partition::pending_commits::PendingCommits;
 
 use super::cursor::{Cursor, Intake};
 use super::progress::LedPartition;
-use crate::client::{OffsetSpec, topic_name};
-use crate::clock::Clock;
-use crate::computation::in_order::InOrder;
-use crate::partition::follower::LogPosition;
-use crate::partition::pending_commits::PendingCommits;
 use crate::replica::fetch_session_handler::{FetchPosition, FetchSessionHandler, PartitionKey};
 
 /// How long the source waits for records, and how often all partitions are looked at.

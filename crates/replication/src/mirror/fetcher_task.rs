@@ -9,16 +9,16 @@ use ottla_protocol::ids::Offset;
 use ottla_protocol::messages::{BrokerId, FetchResponse};
 use tokio::sync::watch;
 use tokio::time::sleep;
+use ottla_client::mirror::source_topic::describe_if_offered;
+use ottla_client::{ClientError, Connection, OffsetQuery, OffsetSpec, configs};
+use ottla_runtime::computation::in_order::InOrder;
+use ottla_runtime::computation::spawn;
+use ottla_partition::pending_commits::PendingCommits;
 
 use super::dependencies::Dependencies;
 use super::fetcher::{Assigned, Fetcher, Handled, PERIOD};
 use super::progress::LedPartition;
 use super::source::Source;
-use super::source_topic::describe_if_offered;
-use crate::client::{ClientError, Connection, OffsetQuery, OffsetSpec, configs};
-use crate::computation::in_order::InOrder;
-use crate::computation::spawn;
-use crate::partition::pending_commits::PendingCommits;
 
 /// The pause after a connection has failed.
 const BACKOFF: Duration = Duration::from_secs(1);

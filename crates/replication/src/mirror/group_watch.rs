@@ -6,9 +6,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use ottla_protocol::declared::ottla_mirror::MirrorSync;
-
-use super::group_mismatch::Mismatch;
-use super::source_group::GroupOffsets;
+use ottla_client::mirror::group_mismatch::Mismatch;
+use ottla_client::mirror::source_group::GroupOffsets;
 
 /// A group counts as active for this long after its offsets have moved.
 const ACTIVE: Duration = Duration::from_secs(60);
@@ -116,7 +115,7 @@ impl GroupWatch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mirror::source_group::Committed;
+    use ottla_client::mirror::source_group::Committed;
 
     #[test]
     fn idle_groups_take_turns_and_active_ones_are_always_read() {

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use ottla_protocol::ids::{ProducerId, Timestamp};
 use ottla_protocol::record::{EndTxnMarker, ValidBatch};
+use ottla_client::mirror::batches::is_mirrored;
+use ottla_runtime::computation::spawn;
+use ottla_partition::Partition;
+use ottla_partition::manager::PartitionManager;
 
-use super::batches::is_mirrored;
 use super::dependencies::Dependencies;
-use crate::computation::spawn;
-use crate::partition::Partition;
-use crate::partition::manager::PartitionManager;
 
 /// The partitions are looked at after changes of the metadata, but at most this often.
 const MIN_PERIOD: Duration = Duration::from_secs(1);

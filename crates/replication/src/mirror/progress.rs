@@ -4,12 +4,11 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId, Timestamp};
-
-use super::batches::ProducerIds;
-use crate::config::mirror_topic::{Mirror, Origin};
-use crate::lock::lock;
-use crate::partition::Partition;
-use crate::telemetry::TopicCounters;
+use ottla_client::mirror::batches::ProducerIds;
+use ottla_config::mirror_topic::{Mirror, Origin};
+use ottla_storage::lock::lock;
+use ottla_partition::Partition;
+use ottla_telemetry::TopicCounters;
 
 /// Why a partition could no longer be an exact copy. The cause is checked again and again, so a stop ends by itself if
 /// the right source comes back.

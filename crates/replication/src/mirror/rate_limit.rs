@@ -3,8 +3,9 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use ottla_storage::lock::lock;
+
 use super::catch_up::MAX_CONNECTIONS;
-use crate::lock::lock;
 
 /// Bytes in a response, unless a single batch is larger.
 const MAX_RESPONSE: u64 = 8 << 20;

@@ -3,25 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_protocol::declared::ottla_mirror::{
-    MirrorPartition, MirrorSource, MirrorTopic, OttlaMirrorResponse,
-};
+use ottla_protocol::declared::ottla_mirror::{MirrorPartition, MirrorSource, MirrorTopic, OttlaMirrorResponse};
 use ottla_protocol::ids::Timestamp;
+use ottla_runtime::computation::in_order::InOrder;
+use ottla_storage::lock::lock;
+use ottla_partition::Partition;
+use ottla_telemetry::Page;
+use ottla_telemetry::catalogue::Name;
+use ottla_client::mirror::state::{COPYING, STARTING, WAITING, STOPPED, state_name, unconfigured, Lag};
 
 use super::dependencies::Dependencies;
 use super::progress::{Condition, Progress};
 use super::source::Source;
-use crate::computation::in_order::InOrder;
-use crate::lock::lock;
-use crate::partition::Partition;
-use crate::telemetry::Page;
-use crate::telemetry::catalogue::Name;
-
-/// The states of a partition, from the best to the worst.
-pub const COPYING: i8 = 0;
-pub const STARTING: i8 = 1;
-pub const WAITING: i8 = 2;
-pub const STOPPED: i8 = 3;
 
 /// A partition that lacks nothing has no lag if the source has confirmed that within this time, ms.
 const CONFIRMED_MS: i64 = 2000;
@@ -30,43 +23,9 @@ const SILENT_MS: i64 = 10_000;
 /// A waiting partition gives a warning once it is this far behind, ms.
 const WARNING_MS: i64 = 30_000;
 
-pub fn state_name(state: i8) -> &'static str {
-    match state {
-        COPYING => "copying",
-        STARTING => "starting",
-        WAITING => "waiting",
-        _ => "stopped",
-    }
-}
 
-pub fn unconfigured(broker: i32, source: &str) -> String {
-    format!("broker {broker} does not have the key ottla.mirror.{source}.config")
-}
 
-/// How far some partitions are behind their source.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Lag {
-    /// The offsets that are known to be missing.
-    pub records: i64,
-    /// The longest known time.
-    pub ms: i64,
-    /// Whether the source's end is unknown for some of them.
-    pub is_partial: bool,
-}
 
-impl Lag {
-    pub fn of<'a>(partitions: impl IntoIterator<Item = &'a MirrorPartition>) -> Self {
-        partitions
-            .into_iter()
-            .fold(Self::default(), |sum, it| Self {
-                records: sum
-                    .records
-                    .saturating_add(it.source_end.saturating_sub(it.end).max(0)),
-                ms: sum.ms.max(it.lag_ms),
-                is_partial: sum.is_partial || it.source_end < 0,
-            })
-    }
-}
 
 pub(super) fn of(
     broker: &Dependencies,

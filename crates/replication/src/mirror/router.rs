@@ -10,16 +10,16 @@ use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use ottla_protocol::messages::{BrokerId, MetadataResponse};
 use tokio::sync::watch;
+use ottla_client::is_unknown;
+use ottla_runtime::computation::spawn;
 
-use super::catch_up;
+use super::{catch_up, fetcher_task};
 use super::dependencies::Dependencies;
 use super::fetcher::{Assigned, PERIOD};
-use super::fetcher_task::{self, FetcherId};
+use super::fetcher_task::FetcherId;
 use super::progress::{LedPartition, Stop};
 use super::source::Source;
 use super::sync::topics::store_partition_lists;
-use crate::client::is_unknown;
-use crate::computation::spawn;
 
 /// The source's metadata is at most this old.
 const MAX_AGE: Duration = Duration::from_secs(5);

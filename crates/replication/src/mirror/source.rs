@@ -8,16 +8,16 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::messages::{BrokerId, MetadataResponse};
+use ottla_client::{Client, ClientConfig, ClientError, Connection};
+use ottla_runtime::computation::spawn;
+use ottla_config::mirror_source::SourceSettings;
+use ottla_storage::lock::lock;
+use ottla_telemetry::log::Repeats;
 
 use super::group_watch::GroupWatch;
 use super::progress::LedPartition;
 use super::rate_limit::RateLimit;
-use crate::client::{Client, ClientConfig, ClientError, Connection};
-use crate::computation::spawn;
-use crate::config::mirror_source::SourceSettings;
-use crate::lock::lock;
 use crate::replica::fetch_session_handler::PartitionKey;
-use crate::telemetry::log::Repeats;
 
 /// After this time another broker of the source is asked for the metadata.
 const METADATA_LIMIT: Duration = Duration::from_secs(12);

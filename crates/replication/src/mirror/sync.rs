@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::declared::ottla_mirror::MirrorSync;
+use ottla_client::ClientError;
+use ottla_storage::lock::lock;
 
 use super::dependencies::Dependencies;
 use super::source::Source;
-use crate::client::ClientError;
-use crate::lock::lock;
 use pass::Pass;
 use steps::{Occasion, Steps};
 use topics::Unconfirmed;

@@ -7,20 +7,18 @@ use bytes::Bytes;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
-use ottla_protocol::messages::list_offsets_response::{
-    ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
-};
+use ottla_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use ottla_protocol::messages::{FetchRequest, FetchResponse, ListOffsetsResponse};
 use ottla_protocol::record::ValidBatch;
 use ottla_storage::fs::read_up_to;
 use uuid::Uuid;
+use ottla_client::topic_name;
+use ottla_runtime::clock::{Clock, ManualClock};
+use ottla_config::mirror_topic::{ORIGIN, SOURCE};
+use ottla_partition::Partition;
 
 use super::fetcher::{Assigned, Fetcher};
 use super::progress::{Condition, LedPartition};
-use crate::client::topic_name;
-use crate::clock::{Clock, ManualClock};
-use crate::config::mirror_topic::{ORIGIN, SOURCE};
-use crate::partition::Partition;
 
 mod scenarios;
 mod simulation;

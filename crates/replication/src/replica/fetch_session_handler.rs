@@ -6,9 +6,8 @@ use std::collections::HashMap;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, PartitionIndex, TopicId};
 use ottla_protocol::replica_fields::FollowerProgress;
-
-use crate::partition::fetch_session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
-use crate::partition::follower::LogPosition;
+use ottla_partition::fetch_session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
+use ottla_partition::follower::LogPosition;
 
 /// Topic id and partition index.
 pub type PartitionKey = (TopicId, PartitionIndex);

@@ -15,18 +15,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId};
-use ottla_protocol::messages::fetch_request::{
-    FetchPartition, FetchTopic, ForgottenTopic, ReplicaState,
-};
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::messages::{BrokerId as WireId, FetchRequest, FetchResponse};
 use ottla_protocol::replica_fields::FollowerProgress;
+use ottla_config::ReplicationSettings;
+use ottla_partition::Partition;
+use ottla_partition::follower::flush_followers;
+use ottla_partition::manager::PartitionManager;
 
 use self::unsaved_starts::UnsavedStarts;
-use crate::config::ReplicationSettings;
-use crate::partition::Partition;
-use crate::partition::follower::flush_followers;
-use crate::partition::manager::PartitionManager;
 use crate::replica::fetch_session_handler::{FetchPosition, FetchSessionHandler};
 
 pub use crate::replica::fetch_session_handler::PartitionKey;

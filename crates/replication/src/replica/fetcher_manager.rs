@@ -7,21 +7,21 @@ use std::time::Duration;
 
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use tokio::sync::mpsc;
+use ottla_client::Brokers;
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
+use ottla_metadata::service::MetadataService;
+use ottla_partition::Partition;
+use ottla_partition::leader_state::IsrProposal;
+use ottla_partition::manager::PartitionManager;
+use ottla_partition::replication::ReplicaEvent;
+use ottla_runtime::shutdown::Shutdown;
+use ottla_telemetry::log::Repeats;
 
-use crate::client::Brokers;
-use crate::clock::Clock;
-use crate::computation::spawn;
-use crate::metadata::service::MetadataService;
-use crate::partition::Partition;
-use crate::partition::leader_state::IsrProposal;
-use crate::partition::manager::PartitionManager;
-use crate::partition::replication::ReplicaEvent;
 use crate::replica::alter_partition_manager::AlterPartitionManager;
 use crate::replica::fetcher::{FetchSettings, Fetcher};
 use crate::replica::fetcher_task::{Command, FetcherTask};
 use crate::replica::patience::Patience;
-use crate::shutdown::Shutdown;
-use crate::telemetry::log::Repeats;
 
 /// Pause before a refused or unanswered AlterPartition is sent again.
 const ALTER_PARTITION_BACKOFF: Duration = Duration::from_millis(50);

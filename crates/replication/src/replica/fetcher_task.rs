@@ -12,19 +12,19 @@ use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use ottla_protocol::messages::{BrokerId as WireId, FetchResponse, ListOffsetsRequest, TopicName};
 use ottla_tiering::PartitionId;
 use tokio::sync::mpsc;
+use ottla_client::{Brokers, ClientError, Connection, Errand, Reply, check};
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
+use ottla_storage::lock::lock;
+use ottla_metadata::features::knows_replica_fields;
+use ottla_metadata::record::MetadataVersion;
+use ottla_metadata::service::MetadataService;
+use ottla_partition::Partition;
+use ottla_runtime::shutdown::Shutdown;
+use ottla_telemetry::log::Repeats;
 
-use crate::client::{Brokers, ClientError, Connection, Errand, Reply, check};
-use crate::clock::Clock;
-use crate::computation::spawn;
-use crate::lock::lock;
-use crate::metadata::controller::knows_replica_fields;
-use crate::metadata::record::MetadataVersion;
-use crate::metadata::service::MetadataService;
-use crate::partition::Partition;
 use crate::replica::fetcher::{Accepted, Fetcher, LeaderLog, OutOfRange};
 use crate::replica::patience::Patience;
-use crate::shutdown::Shutdown;
-use crate::telemetry::log::Repeats;
 
 /// `ListOffsetsRequest.LATEST_TIMESTAMP`
 const LATEST: i64 = -1;

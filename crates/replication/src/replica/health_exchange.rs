@@ -9,15 +9,14 @@ use futures_util::future::join_all;
 use ottla_protocol::declared::ottla_health::{DiskReport, OttlaHealthRequest, SuspectOffset};
 use ottla_protocol::ids::{BrokerId, Timestamp};
 use tokio::time::{sleep, timeout};
-
-use crate::client::{Brokers, Lane};
-use crate::clock::Clock;
-use crate::lock::lock;
-use crate::metadata::cache::MetadataCache;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::incarnation::is_ottla;
-use crate::partition::disk_health::DiskTimes;
-use crate::partition::manager::{PartitionManager, describe_clock};
+use ottla_client::{Brokers, Lane};
+use ottla_runtime::clock::Clock;
+use ottla_storage::lock::lock;
+use ottla_metadata::cache::MetadataCache;
+use ottla_metadata::image::MetadataImage;
+use ottla_metadata::incarnation::is_ottla;
+use ottla_partition::disk_health::DiskTimes;
+use ottla_partition::manager::{PartitionManager, describe_clock};
 
 /// Time between two rounds.
 const PERIOD: Duration = Duration::from_secs(1);

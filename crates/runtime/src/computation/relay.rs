@@ -12,7 +12,8 @@
 use std::cell::{Cell, RefCell};
 use std::fs::File;
 use std::future::poll_fn;
-use std::io::{self, Write};
+use std::io;
+use std::io::Write;
 use std::mem::{replace, swap, take};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
@@ -23,9 +24,9 @@ use std::task::{Context, Poll, Wake, Waker};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::runtime::{Handle, RuntimeFlavor};
+use ottla_storage::lock::lock;
 
 use crate::computation::spawn;
-use crate::lock::lock;
 
 /// More tasks than this are left to the workers, which run them side by side.
 const MAX_AS_GUEST: usize = 4;

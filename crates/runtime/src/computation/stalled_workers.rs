@@ -7,16 +7,15 @@
 //! To the runtime, a worker with a long task looks stalled too. Each hand-over can start a thread, so they begin only if
 //! some thread is also stuck in one use of a log.
 
-use std::io;
+use std::{io, thread};
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, Weak};
-use std::thread;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
+use ottla_storage::lock::lock;
 
 use super::spawn;
-use crate::lock::lock;
 
 /// A worker is stalled if it has neither slept nor reported progress for this long.
 const INTERVAL: Duration = Duration::from_millis(100);

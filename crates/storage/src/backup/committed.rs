@@ -42,13 +42,11 @@ impl Committed {
     }
 
     /// As [`Self::scan`], for the files of a replica. Each of them ends with its last whole batch.
-    #[doc(hidden)]
     pub fn scan_replica(fs: &dyn Fs, log: &BackupLog) -> io::Result<Self> {
         Self::scan_files(fs, log, true)
     }
 
     /// The next batch of the file at `path`, which must be one of those that were scanned.
-    #[doc(hidden)]
     pub fn next_batch(&self, walk: &mut BatchWalk<'_>, path: &Path) -> io::Result<Option<Batch>> {
         let position = walk.position();
         let is_fault = |error: &io::Error| error.kind() == io::ErrorKind::InvalidData;

@@ -95,7 +95,6 @@ impl Staging {
     ///
     /// # Errors
     /// A file cannot be linked, or the segments changed during each attempt.
-    #[doc(hidden)]
     pub fn take_of_controller(
         fs: &Arc<dyn Fs>,
         data_dirs: &[PathBuf],
@@ -124,7 +123,6 @@ impl Staging {
     ///
     /// # Errors
     /// The directory cannot be read or written.
-    #[doc(hidden)]
     pub fn remove_leftovers(fs: &dyn Fs, data_dir: &Path) -> io::Result<()> {
         let prefix = format!("{}.", placeholder());
         for entry in fs.list(data_dir)? {

@@ -35,7 +35,6 @@ pub fn image(fs: &Arc<dyn Fs>, dirs: &[LogDir], metadata_dir: &Path) -> io::Resu
 ///
 /// # Errors
 /// A directory is not formatted, or cannot be read.
-#[doc(hidden)]
 pub fn image_of_closed(
     fs: &Arc<dyn Fs>,
     dirs: &[LogDir],

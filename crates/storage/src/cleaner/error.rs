@@ -58,7 +58,6 @@ pub enum CleanError {
 
 impl CleanError {
     /// The base offset of the segment that it names, if it names one.
-    #[doc(hidden)]
     pub fn segment(&self) -> Option<Offset> {
         match self {
             Self::Read(error) => segment_of_error(error),

@@ -124,7 +124,6 @@ impl FaultFs {
     }
 
     /// Number of bytes that the reads among [`Self::waits`] have asked for.
-    #[doc(hidden)]
     pub fn awaited_bytes(&self) -> u64 {
         self.plan.awaited_bytes.load(Ordering::SeqCst)
     }

@@ -46,7 +46,6 @@ pub struct ClosedSegment {
 
 impl ClosedSegment {
     /// Whether its file has nothing but whole batches with valid checksums. This reads all of it.
-    #[doc(hidden)]
     pub fn is_intact(&self) -> io::Result<bool> {
         Segment::is_intact(&*self.files.log, self.meta.base_offset)
     }

@@ -185,7 +185,6 @@ impl Log {
     }
 
     /// A count that grows with each appended byte.
-    #[doc(hidden)]
     pub fn appended_bytes(&self) -> i64 {
         self.active.appended_before + i64::from(self.active.size())
     }

@@ -14,7 +14,6 @@ use crate::segment::time_index::TimeIndex;
 
 impl ClosedSegment {
     /// Whether `next` begins where this ends, and one segment can hold both.
-    #[doc(hidden)]
     pub fn can_join(&self, next: &Self) -> bool {
         let offsets = next.meta.end_offset.0 - self.meta.base_offset.0;
         next.meta.base_offset == self.meta.end_offset
@@ -23,7 +22,6 @@ impl ClosedSegment {
     }
 
     /// This segment followed by `next`, for which [`Self::can_join`] must hold.
-    #[doc(hidden)]
     pub fn join(self, next: Self) -> io::Result<Self> {
         debug_assert!(self.can_join(&next), "invariant: the parts fit together");
         let offsets = (next.meta.base_offset.0 - self.meta.base_offset.0) as i32;

@@ -65,7 +65,6 @@ impl LogReader {
     /// The segments for local retention, where the parts of a split segment count as one. A segment with a timestamp after
     /// `now` has the modification time of its file, so that one such record cannot keep all later ones on the disk
     /// (KAFKA-20609).
-    #[doc(hidden)]
     pub fn whole_local_segments_at(&self, now: Timestamp) -> Result<Vec<SegmentMeta>, ReadError> {
         self.retry_if_replaced(|set| {
             let (_, end) = set.active().end(Source::Disk)?;

@@ -223,7 +223,6 @@ impl LogReader {
 
     /// The time by which the local segment with `offset` expires, and if it is the active one, the time from which its
     /// `segment.ms` counts. This may read from disk.
-    #[doc(hidden)]
     pub fn segment_times(
         &self,
         offset: Offset,

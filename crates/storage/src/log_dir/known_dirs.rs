@@ -34,7 +34,6 @@ impl LogDir {
     ///
     /// # Errors
     /// The file cannot be read, or is damaged.
-    #[doc(hidden)]
     pub fn known_dirs(&self) -> io::Result<Option<Vec<KnownDir>>> {
         let bytes = read_small(&*self.fs, &self.path.join(DIRECTORIES), MAX_FILE)?;
         let damaged = || io::Error::new(io::ErrorKind::InvalidData, "the file is damaged");
@@ -45,7 +44,6 @@ impl LogDir {
     ///
     /// # Errors
     /// The directory cannot be written.
-    #[doc(hidden)]
     pub fn save_known_dirs(&self, dirs: &[KnownDir]) -> io::Result<()> {
         let path = self.path.join(DIRECTORIES);
         write_atomically(&*self.fs, &path, format(dirs).as_bytes())

@@ -63,15 +63,12 @@ use losses::LostRecords;
 pub use losses::MissingLog;
 use recovery_sync::RecoverySync;
 use removal::{PendingDelete, RenamedFiles};
-#[doc(hidden)]
 pub use removed_replicas::StrayRecords;
 use segment_list::SegmentList;
 pub(crate) use shared_dirs::check_targets;
-#[doc(hidden)]
 pub use strays::Stray;
 use trash::Trash;
 use unopened::{Found, Unopened};
-#[doc(hidden)]
 pub use writeback::Writeback;
 
 /// The log of a partition, shared between threads.
@@ -321,7 +318,6 @@ impl LogManager {
     }
 
     /// Create no other logs than those of `partitions` in the data directories `dirs`, as long as another one works.
-    #[doc(hidden)]
     pub fn keep_for(&self, dirs: Vec<usize>, partitions: HashSet<TopicPartition>) {
         *lock(&self.kept_dirs) = (dirs, partitions);
     }
@@ -562,7 +558,6 @@ impl LogManager {
 
     /// Let a log that was truncated within a batch or a gap end after its last batch, so that the follower fetches the
     /// offsets in between. Otherwise a batch whose header names too high an offset would leave a hole.
-    #[doc(hidden)]
     pub fn truncate_to_last_batch(
         &self,
         log: &Arc<PartitionLog>,

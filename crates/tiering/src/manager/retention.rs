@@ -8,10 +8,10 @@ use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_storage::fs::Source;
 use ottla_storage::retention::{LocalLog, RetainedLog};
 use ottla_storage::{DetachedSegment, Expiry, ReadError, Retention};
+use ottla_storage::lock::lock;
 
 use super::Turn;
 use crate::catalog::Span;
-use crate::lock::lock;
 use crate::policy::{RemoteExpiry, remote_expiry};
 use crate::tier::Manager;
 

@@ -18,22 +18,19 @@ use object_store::client::HttpConnector;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
-use object_store::{
-    Attribute, Attributes, GetOptions, ObjectStore, PutMultipartOptions, PutOptions,
-};
+use object_store::{Attribute, Attributes, GetOptions, ObjectStore, PutMultipartOptions, PutOptions};
 use tokio::runtime::Runtime;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
+use ottla_storage::lock::lock;
 
 use self::dialect::Dialect;
 use self::options::S3Options;
 use self::refusal::Refusal;
 use super::{Content, PART, Pace, Sink, Store, StoreError, check_key};
-use crate::lock::lock;
 use crate::object_key::OWN_FOLDER;
 use crate::settings::S3Settings;
 
-#[doc(hidden)]
 pub use ottla_http::aws::access_keys;
 
 mod dialect;

@@ -4,7 +4,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use ottla_protocol::ids::Timestamp;
-use ottla_security::security::tls::TrustManager;
+use ottla_security::tls::TrustManager;
 use rustls::pki_types::{CertificateDer, ServerName};
 
 /// As in the unit tests that add to the corpus.

@@ -4,8 +4,8 @@
 use std::io::ErrorKind;
 
 use libfuzzer_sys::fuzz_target;
-use ottla_client::client::ClientConfig;
-use ottla_config::config::{SecurityProtocol, units};
+use ottla_client::ClientConfig;
+use ottla_config::{SecurityProtocol, units};
 use ottla_fuzz::add_to_corpus;
 
 fn fill_corpus() {

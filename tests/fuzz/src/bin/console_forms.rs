@@ -6,12 +6,12 @@ use std::cell::RefCell;
 
 use clap::parser::ValueSource;
 use libfuzzer_sys::fuzz_target;
-use ottla_broker::console_fuzzing::{Command, fill_in};
+use ottla_web::console::fuzzing::{Command, fill_in};
 use ottla_fuzz::add_to_corpus;
 use serde_json::{Map, Value};
 
 thread_local! {
-    static PARSER: RefCell<clap::Command> = RefCell::new(ottla_cli::cli::for_console::parser());
+    static PARSER: RefCell<clap::Command> = RefCell::new(ottla_cli::for_console::parser());
 }
 
 fn fill_corpus() {

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use libfuzzer_sys::fuzz_target;
-use ottla_config::config::load::{Input, load};
+use ottla_config::load::{Input, load};
 use ottla_fuzz::add_to_corpus;
 
 fn fill_corpus() {

@@ -2,8 +2,8 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla_config::config::sasl::jaas::{self, JaasError};
-use ottla_config::config::sasl::jaas_file;
+use ottla_config::sasl::{jaas, jaas_file};
+use ottla_config::sasl::jaas::JaasError;
 use ottla_fuzz::add_to_corpus;
 
 fn fill_corpus() {

@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 
 use libfuzzer_sys::fuzz_target;
 use ottla_fuzz::add_to_corpus;
-use ottla_security::security::sasl::gssapi::Acceptor;
-use ottla_security::security::sasl::gssapi::testing::{self, Client, KERBEROS, SERVICE};
+use ottla_security::sasl::gssapi::{Acceptor, testing};
+use ottla_security::sasl::gssapi::testing::{Client, KERBEROS, SERVICE};
 
 const NOW: i64 = 1_800_000_000;
 const NO_LAYER: [u8; 4] = [1, 0, 0, 0];

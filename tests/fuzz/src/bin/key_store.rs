@@ -4,7 +4,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use ottla_fuzz::add_to_corpus;
-use ottla_security::security::tls::{Budget, KeyStore};
+use ottla_security::tls::{Budget, KeyStore};
 use rcgen::generate_simple_self_signed;
 
 /// Few iterations, so that the time goes into the parsers.

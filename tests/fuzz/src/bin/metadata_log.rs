@@ -6,10 +6,11 @@ use std::path::Path;
 
 use libfuzzer_sys::fuzz_target;
 use ottla_fuzz::batches::with_checksums;
-use ottla_metadata::metadata::batch_file::BatchFile;
-use ottla_metadata::metadata::loader::MetadataLoader;
-use ottla_metadata::metadata::raft_batch::{Content, decode};
-use ottla_metadata::metadata::{dump, offline};
+use ottla_metadata::batch_file::BatchFile;
+use ottla_metadata::loader::MetadataLoader;
+use ottla_metadata::raft_batch::{Content, decode};
+use ottla_metadata::dump;
+use ottla_controller::offline;
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::fs::{Fs, OpenMode, write_all_at};
 use ottla_storage::inspect::verify::dir::verify_dir;

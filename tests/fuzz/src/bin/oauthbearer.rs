@@ -8,14 +8,14 @@ use std::sync::LazyLock;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use libfuzzer_sys::fuzz_target;
-use ottla_config::config::BrokerConfig;
+use ottla_config::BrokerConfig;
 use ottla_fuzz::add_to_corpus;
-use ottla_metadata::metadata::image::MetadataImage;
+use ottla_metadata::image::MetadataImage;
 use ottla_protocol::api::encode_request;
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::messages::SaslHandshakeRequest;
-use ottla_security::security::sasl::oauthbearer::SigningKeys;
-use ottla_security::security::sasl::{SaslServerAuthenticator, Step};
+use ottla_security::sasl::oauthbearer::SigningKeys;
+use ottla_security::sasl::{SaslServerAuthenticator, Step};
 use rcgen::{KeyPair, PKCS_ED25519, SigningKey};
 use serde_json::{Value, json};
 

@@ -4,15 +4,15 @@
 use std::sync::{Arc, LazyLock};
 
 use libfuzzer_sys::fuzz_target;
-use ottla_config::config::BrokerConfig;
-use ottla_config::config::sasl::SaslListener;
+use ottla_config::BrokerConfig;
+use ottla_config::sasl::SaslListener;
 use ottla_fuzz::add_to_corpus;
-use ottla_metadata::metadata::image::MetadataImage;
+use ottla_metadata::image::MetadataImage;
 use ottla_protocol::api::encode_request;
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::messages::{ApiVersionsRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
-use ottla_security::security::sasl::scram::{credential, messages};
-use ottla_security::security::sasl::{SaslServerAuthenticator, Step};
+use ottla_security::sasl::scram::{credential, messages};
+use ottla_security::sasl::{SaslServerAuthenticator, Step};
 
 const NOW: Timestamp = Timestamp(0);
 const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];

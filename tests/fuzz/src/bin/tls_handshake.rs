@@ -9,12 +9,12 @@ use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, Waker};
 
 use libfuzzer_sys::fuzz_target;
-use ottla_broker::clock::{Clock, SystemClock};
-use ottla_broker::network::foreign_protocol::ForeignProtocol;
-use ottla_broker::network::transport::tls::session::Session;
-use ottla_config::config::{BrokerConfig, SecurityProtocol};
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_network::foreign_protocol::ForeignProtocol;
+use ottla_network::transport::tls::session::Session;
+use ottla_config::{BrokerConfig, SecurityProtocol};
 use ottla_fuzz::add_to_corpus;
-use ottla_security::security::tls::{SslContext, TrialCertificates};
+use ottla_security::tls::{SslContext, TrialCertificates};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 

@@ -4,11 +4,9 @@
 
 use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
-use ottla_broker::network::transport::tls::records::RecordReader;
+use ottla_network::transport::tls::records::RecordReader;
 use ottla_fuzz::add_to_corpus;
-use rustls::crypto::aws_lc_rs::cipher_suite::{
-    TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256, TLS13_AES_256_GCM_SHA384,
-};
+use rustls::crypto::aws_lc_rs::cipher_suite::{TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256, TLS13_AES_256_GCM_SHA384};
 use rustls::crypto::cipher::{AeadKey, Iv, OutboundChunks, OutboundPlainMessage};
 use rustls::{ConnectionTrafficSecrets, ContentType, ProtocolVersion, SupportedCipherSuite};
 

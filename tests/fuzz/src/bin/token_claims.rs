@@ -3,7 +3,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use ottla_fuzz::add_to_corpus;
-use ottla_security::security::sasl::oauthbearer::strimzi::apply_to_claims;
+use ottla_security::sasl::oauthbearer::strimzi::apply_to_claims;
 
 fn fill_corpus() {
     let claims = br#"{"a": {"b": ["x", 1]}, "c": "x,y", "_claim_names": {"d": "e"}}"#;

@@ -7,11 +7,8 @@ use std::sync::LazyLock;
 use libfuzzer_sys::fuzz_target;
 use ottla_fuzz::add_to_corpus;
 use ottla_protocol::ids::Timestamp;
-use ottla_security::security::tls::TrustManager;
-use rcgen::{
-    BasicConstraints, CertificateParams, CustomExtension, DnType, IsCa, Issuer, KeyPair,
-    PKCS_ED25519,
-};
+use ottla_security::tls::TrustManager;
+use rcgen::{BasicConstraints, CertificateParams, CustomExtension, DnType, IsCa, Issuer, KeyPair, PKCS_ED25519};
 use rustls::pki_types::{CertificateDer, ServerName};
 
 const NOW: Timestamp = Timestamp(1_800_000_000_000);

@@ -3,7 +3,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use ottla_fuzz::batches::with_checksums;
-use ottla_metadata::metadata::voter::decode_any;
+use ottla_controller::voter::decode_any;
 
 /// The version, the epoch and the offset of an entry are in front of its batches.
 const BATCHES_AT: usize = 13;

@@ -20,14 +20,14 @@ use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
+use ottla_runtime::computation::spawn;
+use ottla_config::units;
+use ottla_node::faults::named::Named;
+use ottla_node::faults::rule::Rule;
+use ottla_node::faults::rules::Rules;
+use ottla_web::listener;
 
 use super::node::Node;
-use crate::computation::spawn;
-use crate::config::units;
-use crate::faults::named::Named;
-use crate::faults::rule::Rule;
-use crate::faults::rules::Rules;
-use crate::telemetry::http;
 
 const MAX_RULE_BYTES: usize = 64 << 10;
 /// How long a node may take to stop or to start.
@@ -89,14 +89,14 @@ impl Control {
                 Ok(body) => (StatusCode::OK, body),
                 Err((status, message)) => (status, json!({ "message": message })),
             };
-            Ok::<_, Infallible>(http::content(
+            Ok::<_, Infallible>(listener::content(
                 status,
                 "application/json",
                 format!("{body}\n"),
             ))
         });
         drop(
-            http::builder()
+            listener::builder()
                 .serve_connection(TokioIo::new(stream), service)
                 .await,
         );

@@ -1,6 +1,7 @@
 //! A node of a local cluster: its process, and what it needs to return with the same data and ports.
 
-use std::io::{self, BufRead, BufReader, Write};
+use std::io;
+use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -9,17 +10,17 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use ottla_cli::cli::node_command::ServeArgs;
-use ottla_cli::cli::printable::printable;
+use ottla_cli::node_command::ServeArgs;
+use ottla_cli::printable::printable;
 use serde_json::Value;
 use tokio::net::TcpSocket;
 use tokio::sync::watch;
+use ottla_config::{BrokerConfig, schema_registry};
+use ottla_node::faults::link;
+use ottla_node::faults::rules::Rules;
+use ottla_storage::lock::lock;
 
 use super::ports;
-use crate::config::{BrokerConfig, schema_registry};
-use crate::faults::link;
-use crate::faults::rules::Rules;
-use crate::lock::lock;
 
 #[derive(Default)]
 struct State {

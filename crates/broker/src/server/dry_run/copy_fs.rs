@@ -2,8 +2,7 @@
 //! is done with it reaches the originals.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::io;
+use std::{fs, io};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
@@ -11,8 +10,7 @@ use std::sync::Arc;
 use ottla_storage::fs::{Entry, EntryKind, File, Fs, LockError, LockGuard, OpenMode, OsFs, Stat};
 use ottla_storage::log_dir::LOCK_FILE;
 use tempfile::TempDir;
-
-use crate::metadata::format::METADATA_DIR;
+use ottla_metadata::format::METADATA_DIR;
 
 /// Larger files in a data directory, such as the journal, are only read together with the logs of the partitions.
 const MAX_SMALL_FILE: u64 = 1 << 20;

@@ -3,9 +3,9 @@
 use std::path::{Path, absolute};
 
 use ottla_text::properties;
+use ottla_config::BrokerConfig;
 
 use super::NewController;
-use crate::config::BrokerConfig;
 
 /// Keys of a broker that its controllers need as well. Secrets are left out.
 const SHARED: [&str; 9] = [
@@ -83,7 +83,7 @@ mod tests {
     use ottla_protocol::ids::BrokerId;
 
     use super::*;
-    use crate::config::Endpoint;
+    use ottla_config::Endpoint;
 
     #[test]
     fn a_controller_has_what_it_shares_with_the_broker_but_no_secrets() {

@@ -8,22 +8,20 @@ use std::sync::Arc;
 use ottla_protocol::ids::{BrokerId, Timestamp};
 use ottla_storage::fs::Fs;
 use ottla_storage::inspect::journal;
+use ottla_config::BrokerConfig;
+use ottla_metadata::format::METADATA_DIR;
+use ottla_metadata::kafka_release::rollback_warnings;
+use ottla_metadata::record::MetadataVersion;
+use ottla_metadata::record::control::VotersRecord;
+use ottla_controller::voter::raft_tail::RaftTail;
+use ottla_controller::voter::replica::has_records;
+use ottla_controller::voter::voter_state::VoterState;
 
 use super::import::{SCRATCH, read_own_log, with_scratch};
 use super::kafka_files::KafkaFiles;
 use super::stale_raft_files::RaftFiles;
 use super::voter::leave_quorum;
-use super::{
-    HandOverError, HandedOver, StoppedNode, io_failed, lock_dirs, refused, remove_raft_files,
-};
-use crate::config::BrokerConfig;
-use crate::metadata::format::METADATA_DIR;
-use crate::metadata::kafka_release::rollback_warnings;
-use crate::metadata::record::MetadataVersion;
-use crate::metadata::record::control::VotersRecord;
-use crate::metadata::voter::raft_tail::RaftTail;
-use crate::metadata::voter::replica::has_records;
-use crate::metadata::voter::voter_state::VoterState;
+use super::{HandOverError, HandedOver, StoppedNode, io_failed, lock_dirs, refused, remove_raft_files};
 use crate::server::embedded_controller::failed;
 
 /// What Kafka finds in the directories.

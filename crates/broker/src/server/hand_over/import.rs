@@ -9,22 +9,20 @@ use std::sync::Arc;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
 use ottla_storage::fs::{EntryKind, Fs};
 use ottla_storage::log_dir::{LogDir, LogDirError};
-use ottla_storage::meta_properties::{self, MetaProperties};
+use ottla_storage::meta_properties;
+use ottla_storage::meta_properties::MetaProperties;
+use ottla_config::BrokerConfig;
+use ottla_metadata::format::METADATA_DIR;
+use ottla_metadata::image::MetadataImage;
+use ottla_metadata::quorum::Identity;
+use ottla_metadata::quorum_state::QuorumState;
+use ottla_controller::raft_log::LogReplay;
+use ottla_metadata::record::AbortTransactionRecord;
+use ottla_metadata::snapshot::SnapshotId;
+use ottla_controller::voter::replica::{has_records, set_aside};
+use ottla_controller::voter::voter_state::VoterState;
 
-use super::{
-    HandOverError, HandedOver, StoppedNode, io_failed, lock_dirs, records_of, refused,
-    remove_raft_files, summary,
-};
-use crate::config::BrokerConfig;
-use crate::metadata::format::METADATA_DIR;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::quorum::Identity;
-use crate::metadata::quorum_state::QuorumState;
-use crate::metadata::raft_log::LogReplay;
-use crate::metadata::record::AbortTransactionRecord;
-use crate::metadata::snapshot::SnapshotId;
-use crate::metadata::voter::replica::{has_records, set_aside};
-use crate::metadata::voter::voter_state::VoterState;
+use super::{HandOverError, HandedOver, StoppedNode, io_failed, lock_dirs, records_of, refused, remove_raft_files, summary};
 use crate::server::StartError;
 use crate::server::data_dirs::{DataDirError, is_same};
 use crate::server::embedded_controller::{check_supported, failed, limits, replay};

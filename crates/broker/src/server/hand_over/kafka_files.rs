@@ -11,10 +11,9 @@ use ottla_protocol::ids::Timestamp;
 use ottla_storage::fs::{EntryKind, Fs, read_small, write_atomically};
 use ottla_storage::kafka_barrier::KafkaBarrier;
 use ottla_storage::own_files::KAFKA_METADATA;
-
-use crate::metadata::quorum_state::QuorumState;
-use crate::metadata::voter::replica::{has_records, set_aside};
-use crate::metadata::voter::voter_state::VoterState;
+use ottla_metadata::quorum_state::QuorumState;
+use ottla_controller::voter::replica::{has_records, set_aside};
+use ottla_controller::voter::voter_state::VoterState;
 
 /// Largest `quorum-state`, bytes.
 const MAX_STATE_LEN: usize = 64 << 10;

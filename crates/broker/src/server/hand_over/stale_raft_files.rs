@@ -12,14 +12,14 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::Timestamp;
 use ottla_storage::fs::Fs;
+use ottla_config::BrokerConfig;
+use ottla_metadata::format::METADATA_DIR;
+use ottla_controller::voter::raft_tail::RaftTail;
+use ottla_controller::voter::replica::has_records;
+use ottla_controller::voter::voter_state::VoterState;
 
 use super::import::read_own_log;
 use super::{HandOverError, io_failed};
-use crate::config::BrokerConfig;
-use crate::metadata::format::METADATA_DIR;
-use crate::metadata::voter::raft_tail::RaftTail;
-use crate::metadata::voter::replica::has_records;
-use crate::metadata::voter::voter_state::VoterState;
 use crate::server::embedded_controller::failed;
 
 /// What the Raft files of a node are worth.

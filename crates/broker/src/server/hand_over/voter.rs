@@ -7,17 +7,17 @@ use ottla_quorum::Summary;
 use ottla_storage::backup::restored;
 use ottla_storage::fs::{Fs, remove_if_exists};
 use ottla_storage::own_files::LATE_REPLICAS;
+use ottla_config::BrokerConfig;
+use ottla_metadata::format::METADATA_DIR;
+use ottla_metadata::image::MetadataImage;
+use ottla_metadata::quorum_state::QuorumState;
+use ottla_config::topic_name::TRANSACTIONS_TOPIC;
+use ottla_controller::voter::replica::{has_records, set_aside};
+use ottla_controller::voter::voter_state::{Recovery, VoterState};
 
 use super::kafka_files::KafkaFiles;
 use super::stale_raft_files::RaftFiles;
 use super::{HandOverError, StoppedNode, io_failed, lock_dirs, refused, remove_raft_files};
-use crate::config::BrokerConfig;
-use crate::metadata::format::METADATA_DIR;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::quorum_state::QuorumState;
-use crate::metadata::topic_name::TRANSACTIONS_TOPIC;
-use crate::metadata::voter::replica::{has_records, set_aside};
-use crate::metadata::voter::voter_state::{Recovery, VoterState};
 use crate::server::embedded_controller::failed;
 
 /// What a node would start a new quorum with.

@@ -10,14 +10,12 @@ use std::io;
 use std::sync::Arc;
 
 use uuid::Uuid;
+use ottla_coordinator::group::GroupShard;
+use ottla_coordinator::group::config::{ConsumerTimings, DynamicConfigs, GroupConfig, MigrationPolicy, ShareTimings, StreamsSettings};
+use ottla_coordinator::group::topics::NoTopics;
+use ottla_coordinator::shard::{Deadline, Effect, Now, Shard};
 
 use super::ShardLog;
-use crate::coordinator::group::GroupShard;
-use crate::coordinator::group::config::{
-    ConsumerTimings, DynamicConfigs, GroupConfig, MigrationPolicy, ShareTimings, StreamsSettings,
-};
-use crate::coordinator::group::topics::NoTopics;
-use crate::coordinator::shard::{Deadline, Effect, Now, Shard};
 
 /// Later than the end of any session.
 const AFTER_ALL_SESSIONS: Deadline = Deadline(1 << 32);

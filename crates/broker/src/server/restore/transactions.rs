@@ -8,13 +8,13 @@ use std::io;
 use std::sync::Arc;
 
 use ottla_protocol::ids::{ProducerEpoch, ProducerId, Timestamp};
+use ottla_config::BrokerConfig;
+use ottla_coordinator::transaction::TransactionShard;
+use ottla_coordinator::transaction::coordinator::transaction_config;
+use ottla_coordinator::transaction::metadata::{EPOCH_BUMP_LEVEL, TransactionMetadata};
+use ottla_coordinator::transaction::state::TransactionState;
 
 use super::ShardLog;
-use crate::config::BrokerConfig;
-use crate::coordinator::transaction::TransactionShard;
-use crate::coordinator::transaction::coordinator::transaction_config;
-use crate::coordinator::transaction::metadata::{EPOCH_BUMP_LEVEL, TransactionMetadata};
-use crate::coordinator::transaction::state::TransactionState;
 
 /// The version of the record that has a field for the next producer id.
 const RECORD_VERSION: i16 = 1;

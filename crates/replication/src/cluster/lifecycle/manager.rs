@@ -10,16 +10,16 @@ use ottla_protocol::messages::BrokerRegistrationRequest;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use uuid::Uuid;
+use ottla_client::ClientError;
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
+use ottla_metadata::broker_epoch::BrokerEpoch;
 
 use super::{Event, Lifecycle, Message, Phase, Status};
-use crate::client::ClientError;
-use crate::clock::Clock;
 use crate::cluster::controller_channel::ControllerChannel;
 use crate::cluster::presence::{Sending, registration_for};
 use crate::cluster::registration::explain;
 use crate::cluster::status::MemberStatus;
-use crate::computation::spawn;
-use crate::metadata::broker_epoch::BrokerEpoch;
 
 /// The newest version of BrokerRegistration, with features whose lowest level is 0.
 const REGISTRATION: i16 = 4;

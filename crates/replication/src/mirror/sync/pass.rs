@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use ottla_protocol::messages::MetadataResponse;
 use uuid::Uuid;
+use ottla_client::{Client, ClientError};
+use ottla_config::mirror_topic::Mirror;
+use ottla_client::mirror::source_topic::name_of;
+use ottla_partition::topic::Topic;
 
-use crate::client::{Client, ClientError};
-use crate::config::mirror_topic::Mirror;
 use crate::mirror::dependencies::Dependencies;
 use crate::mirror::source::Source;
-use crate::mirror::source_topic::name_of;
-use crate::partition::topic::Topic;
 
 pub(super) struct Pass<'a> {
     pub(super) broker: &'a Dependencies,

@@ -8,26 +8,23 @@ use ottla_protocol::declared::ottla_mirror::OttlaMirrorRequest;
 use ottla_protocol::ids::{Offset, PartitionIndex};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use ottla_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
+use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::{CreatePartitionsRequest, IncrementalAlterConfigsRequest};
+use ottla_client::configs::{APPEND, PER_REQUEST, SET, SUBTRACT, TOPIC, text};
+use ottla_client::{ClientError, Lane, OffsetSpec, check, topic_name};
+use ottla_config::mirror_source::pattern;
+use ottla_config::mirror_topic::{DIVERGED, FIRST_COPY};
+use ottla_coordinator::group::lag::Position;
+use ottla_client::mirror::new_mirrors::{Defaults, NewMirrors, own_configs};
+use ottla_client::mirror::state::unconfigured;
+use ottla_client::mirror::source_topic;
+use ottla_client::mirror::source_topic::{PARTITIONS_PER_REQUEST, SourceTopic, is_internal, name_of};
+use ottla_client::mirror::topic_settings::Configs;
+use ottla_telemetry::log::Repeats;
 
 use super::pass::Pass;
-use crate::client::configs::{APPEND, PER_REQUEST, SET, SUBTRACT, TOPIC, text};
-use crate::client::{ClientError, Lane, OffsetSpec, check, topic_name};
-use crate::config::mirror_source::pattern;
-use crate::config::mirror_topic::{DIVERGED, FIRST_COPY};
-use crate::coordinator::group::lag::Position;
 use crate::mirror::dependencies::Dependencies;
-use crate::mirror::new_mirrors::{Defaults, NewMirrors, own_configs};
 use crate::mirror::progress::LedPartition;
-use crate::mirror::report::unconfigured;
-use crate::mirror::source_topic::{
-    self, PARTITIONS_PER_REQUEST, SourceTopic, is_internal, name_of,
-};
-use crate::mirror::topic_settings::Configs;
-use crate::telemetry::log::Repeats;
 
 const NO_CONTROLLER: &str = "the controller does not answer";
 /// A first copy is noted in the topic's configs once it has taken this long, ms. Most end sooner.

@@ -3,14 +3,14 @@
 use ottla_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence};
 use ottla_protocol::record::{BatchBuilder, EndTxnMarker};
 use ottla_protocol::testing::{Random, seeds};
+use ottla_metadata::record::ConfigRecord;
+use ottla_client::mirror::batches::{ProducerIds, is_mirrored};
+use ottla_partition::testing::Node;
 
 use super::*;
-use crate::metadata::record::ConfigRecord;
-use crate::mirror::batches::{ProducerIds, is_mirrored};
 use crate::mirror::open_transactions::abort_all;
 use crate::mirror::progress::Condition::{Copying, Stopped, Waiting};
 use crate::mirror::progress::Stop;
-use crate::partition::testing::Node;
 
 const COMPACT: (&str, &str) = ("cleanup.policy", "compact");
 const NOW: Timestamp = Timestamp(5);

@@ -18,14 +18,14 @@ use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::messages::FetchResponse;
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_storage::error::AppendError;
+use ottla_partition::Partition;
+use ottla_partition::follower::{FetchedFromLeader, FollowError, Truncation};
+use ottla_partition::manager::ReplicationFailure;
+use ottla_telemetry::log::Repeats;
 
 use super::truncation::{truncation_offset, truncation_out_of_range};
 use super::{Accepted, FetchState, Fetcher, Followed, LeaderLog, OutOfRange, key, partitions_of};
-use crate::partition::Partition;
-use crate::partition::follower::{FetchedFromLeader, FollowError, Truncation};
-use crate::partition::manager::ReplicationFailure;
 use crate::replica::fetch_session_handler::{FetchPosition, PartitionKey};
-use crate::telemetry::log::Repeats;
 
 /// Pause after the leader has said that the next records are in tiered storage, which this broker does not have.
 const TIERED_BACKOFF: Duration = Duration::from_secs(30);

@@ -2,9 +2,9 @@
 //! KIP-279), or when its end is outside the leader's log.
 
 use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_partition::follower::Truncation;
 
 use super::LeaderLog;
-use crate::partition::follower::Truncation;
 
 /// Where to truncate a log if the leader's log has nothing of the epochs after `leader.0`, which ends there at offset
 /// `leader.1` (`AbstractFetcherThread.getOffsetTruncationState`). `own` is the largest epoch of this log that is not above

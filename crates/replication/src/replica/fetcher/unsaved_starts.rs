@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::Duration;
 
-use crate::partition::Partition;
-use crate::partition::manager::PartitionManager;
+use ottla_partition::Partition;
+use ottla_partition::manager::PartitionManager;
+
 use crate::replica::fetch_session_handler::PartitionKey;
 
 /// While a checkpoint runs, a request waits at most this long for records. DeleteRecords waits for the next request.

@@ -9,33 +9,19 @@ use ottla_protocol::declared::broker_heartbeat::{BrokerHeartbeatRequest, BrokerH
 use ottla_protocol::declared::ottla_presence::{OttlaPresenceRequest, OttlaReplicaLog};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::alter_partition_reassignments_request::{
-    ReassignablePartition, ReassignableTopic,
-};
-use ottla_protocol::messages::assign_replicas_to_dirs_request::{
-    DirectoryData, PartitionData, TopicData,
-};
+use ottla_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use ottla_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use ottla_protocol::messages::broker_registration_request::Feature;
-use ottla_protocol::messages::{
-    AlterPartitionReassignmentsRequest, AlterPartitionRequest, AlterPartitionResponse,
-    AssignReplicasToDirsRequest, BrokerId as WireId, TopicName,
-};
+use ottla_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionRequest, AlterPartitionResponse, AssignReplicasToDirsRequest, BrokerId as WireId, TopicName};
 use uuid::Uuid;
-
-use crate::config::BrokerConfig;
-use crate::metadata::controller::{
-    BrokerHeartbeatManager, CLEAR_ELR_FEATURE, Controller, Decision, FLUSH_FEATURE,
-    MAJORITY_FEATURE, PRESENCE_FEATURE, REPLICA_FIELDS_FEATURE,
-};
-use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::{MetadataImage, PartitionRegistration};
-use crate::metadata::record::{
-    ConfigRecord, ControllerFeature, DIRECTORY_LOST, FeatureLevelRecord, MetadataRecord,
-    MetadataVersion, PartitionChangeRecord, PartitionRecord, RegisterControllerRecord,
-    RemoveTopicRecord, TopicRecord,
-};
-use crate::metadata::testing::{CLUSTER_ID, registration};
-use crate::partition::manager::ReplicaDirectory;
+use ottla_config::BrokerConfig;
+use ottla_controller::decisions::{BrokerHeartbeatManager, Controller, Decision};
+use ottla_metadata::features::{CLEAR_ELR_FEATURE, FLUSH_FEATURE, MAJORITY_FEATURE, PRESENCE_FEATURE, REPLICA_FIELDS_FEATURE};
+use ottla_metadata::delta::MetadataDelta;
+use ottla_metadata::image::{MetadataImage, PartitionRegistration};
+use ottla_metadata::record::{ConfigRecord, ControllerFeature, DIRECTORY_LOST, FeatureLevelRecord, MetadataRecord, MetadataVersion, PartitionChangeRecord, PartitionRecord, RegisterControllerRecord, RemoveTopicRecord, TopicRecord};
+use ottla_controller::testing::{CLUSTER_ID, registration};
+use ottla_partition::manager::ReplicaDirectory;
 
 pub(super) const TOPIC: &str = "t";
 pub(super) const TOPIC_ID: TopicId = TopicId(Uuid::from_u128(700));
@@ -122,7 +108,7 @@ impl Metadata {
     /// Set a config of the topic.
     pub(super) fn configure(&mut self, name: &str, value: &str) {
         let record = ConfigRecord {
-            resource_type: crate::metadata::image::ConfigResourceType::TOPIC.0,
+            resource_type: ottla_metadata::image::ConfigResourceType::TOPIC.0,
             resource_name: TOPIC.to_owned(),
             name: name.to_owned(),
             value: Some(value.to_owned()),
@@ -283,7 +269,7 @@ impl Metadata {
         let change = PartitionChangeRecord {
             topic_id: TOPIC_ID,
             partition_id: ONLY,
-            leader: crate::metadata::record::NO_LEADER,
+            leader: ottla_metadata::record::NO_LEADER,
             isr: Some(Vec::new()),
             eligible_leader_replicas: Some(replicas.to_vec()),
             ..Default::default()

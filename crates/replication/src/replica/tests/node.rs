@@ -8,9 +8,7 @@ use std::time::Duration;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use ottla_protocol::messages::fetch_request::FetchPartition;
-use ottla_protocol::messages::fetch_response::{
-    EpochEndOffset, FetchableTopicResponse, PartitionData,
-};
+use ottla_protocol::messages::fetch_response::{EpochEndOffset, FetchableTopicResponse, PartitionData};
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::replica_fields::FollowerProgress;
 use ottla_storage::fs::crash::CrashFs;
@@ -19,27 +17,27 @@ use ottla_storage::read::FileRange;
 use ottla_storage::{Fs, LogDir, MetaProperties};
 use tokio::sync::mpsc::UnboundedReceiver;
 use uuid::Uuid;
+use ottla_runtime::clock::{Clock, ManualClock};
+use ottla_config::BrokerConfig;
+use ottla_metadata::image::MetadataImage;
+use ottla_metadata::metadata_publisher::MetadataPublisher;
+use ottla_controller::testing::CLUSTER_ID;
+use ottla_partition::Partition;
+use ottla_partition::fetch_session::cache::FetchSessionCache;
+use ottla_partition::fetch_session::{Answer, CachedPartitions, INITIAL_EPOCH, KnownOffsets};
+use ottla_partition::follower_fetch::FollowerQuery;
+use ottla_partition::manager::{PartitionManager, ReplicaDirectory};
+use ottla_partition::replication::ReplicaEvent;
+use ottla_telemetry::Telemetry;
 
 use super::metadata::{Metadata, ONLY, TOPIC, directory_of};
-use crate::clock::{Clock, ManualClock};
-use crate::config::BrokerConfig;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::metadata_publisher::MetadataPublisher;
-use crate::metadata::testing::CLUSTER_ID;
-use crate::partition::Partition;
-use crate::partition::fetch_session::cache::FetchSessionCache;
-use crate::partition::fetch_session::{Answer, CachedPartitions, INITIAL_EPOCH, KnownOffsets};
-use crate::partition::follower_fetch::FollowerQuery;
-use crate::partition::manager::{PartitionManager, ReplicaDirectory};
-use crate::partition::replication::ReplicaEvent;
 use crate::replica::alter_partition_manager::{AlterPartitionManager, PendingAlterPartition};
 use crate::replica::fetcher::{FetchSettings, Fetcher, LeaderLog};
-use crate::telemetry::Telemetry;
 
 pub(super) const FETCH_VERSION: i16 = 17;
 
 static TELEMETRY: LazyLock<Arc<Telemetry>> = LazyLock::new(|| {
-    let clock = Arc::new(crate::clock::SystemClock);
+    let clock = Arc::new(ottla_runtime::clock::SystemClock);
     Arc::new(Telemetry::new(&BrokerConfig::default(), clock))
 });
 

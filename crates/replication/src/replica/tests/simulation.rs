@@ -8,14 +8,14 @@ use ottla_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, Fe
 use ottla_protocol::record::{BatchBuilder, ValidBatch};
 use ottla_protocol::testing::Random;
 use ottla_storage::fs::crash::CrashFs;
+use ottla_runtime::clock::{Clock, ManualClock};
+use ottla_metadata::record::DIRECTORY_LOST;
+use ottla_partition::Partition;
+use ottla_partition::pending_commits::PendingCommits;
 
 use super::checker::{Checker, check_epochs, content};
 use super::metadata::{Metadata, SESSION};
 use super::node::{FETCH_VERSION, FetchAnswer, Node, Setup};
-use crate::clock::{Clock, ManualClock};
-use crate::metadata::record::DIRECTORY_LOST;
-use crate::partition::Partition;
-use crate::partition::pending_commits::PendingCommits;
 
 mod damage;
 mod failures;

@@ -194,7 +194,6 @@ impl LogManager {
     }
 
     /// The index of the data directory in which a log was found, while it is not open.
-    #[doc(hidden)]
     pub fn found_in(&self, partition: &TopicPartition) -> Option<usize> {
         self.unopened.get(partition).map(|found| found.dir)
     }

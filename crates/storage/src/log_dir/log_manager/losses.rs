@@ -232,7 +232,6 @@ impl LogManager {
     }
 
     /// Name the topics that are or were tiered, before their logs are opened. Their first segments are missing on purpose.
-    #[doc(hidden)]
     pub fn set_once_tiered(&self, topics: HashSet<String>) {
         *lock(&self.once_tiered) = topics;
     }
@@ -296,7 +295,6 @@ impl LogManager {
     }
 
     /// The partitions that any data directory lists as possibly ahead of their disks.
-    #[doc(hidden)]
     pub fn late_replicas(&self) -> io::Result<BTreeSet<TopicPartition>> {
         self.read_list(LATE_FILE)
     }
@@ -315,7 +313,6 @@ impl LogManager {
     }
 
     /// As [`Self::save_incomplete_replicas`], for [`Self::late_replicas`].
-    #[doc(hidden)]
     pub fn save_late_replicas(&self, listed: &BTreeSet<TopicPartition>) -> io::Result<()> {
         self.save_list(LATE_FILE, listed)
     }

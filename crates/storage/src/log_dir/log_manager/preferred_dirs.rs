@@ -35,7 +35,6 @@ impl PreferredDirs {
 impl LogManager {
     /// Create the log of a partition in this data directory, unless that has failed or is cordoned by then. Has no effect
     /// if the log exists.
-    #[doc(hidden)]
     pub fn prefer_dir(&self, partition: &TopicPartition, dir: usize) {
         if self.get(partition).is_none() && self.unopened.get(partition).is_none() {
             self.preferred_dirs.set(partition, dir);

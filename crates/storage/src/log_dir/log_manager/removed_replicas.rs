@@ -22,7 +22,6 @@ use crate::segment::{LOG_SUFFIX, parse_offset};
 
 /// The records in a stray.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct StrayRecords {
     /// The leader epoch of the last batch and the log end offset; `None` if the log is empty.
     pub end: Option<(LeaderEpoch, Offset)>,
@@ -33,7 +32,6 @@ pub struct StrayRecords {
 impl LogManager {
     /// As [`Self::delete`], but the directory becomes a stray. Returns its path, and the high watermark that it records:
     /// the given one, or else the checkpointed one. `None` if there is no such log.
-    #[doc(hidden)]
     pub fn keep_removed(
         &self,
         partition: &TopicPartition,
@@ -95,14 +93,12 @@ impl LogManager {
     }
 
     /// The partition and the high watermark that a stray records, if it does.
-    #[doc(hidden)]
     pub fn stray_high_watermark(&self, stray: &Path) -> Option<(TopicPartition, Offset)> {
         let entry = read_offsets(&*self.fs, stray, HIGH_WATERMARK);
         entry.ok()?.pop_first()
     }
 
     /// Read what a stray has. This reads the batch headers of its last segment.
-    #[doc(hidden)]
     pub fn stray_records(&self, stray: &Path) -> io::Result<StrayRecords> {
         let entries = self.fs.list(stray)?;
         let truncated = entries.iter().filter_map(|it| TailKind::of(&it.name)).max();
@@ -125,7 +121,6 @@ impl LogManager {
     }
 
     /// Delete the segments of a stray. The files that truncations have kept stay.
-    #[doc(hidden)]
     pub fn delete_stray_segments(&self, stray: &Path) -> io::Result<()> {
         for entry in self.fs.list(stray)? {
             if is_of_a_log(&entry.name) && entry.name != partition_metadata::FILE_NAME {

@@ -151,13 +151,11 @@ impl PartitionLog {
     }
 
     /// When this replica was last known to have missed no deletion, by the clock of its broker.
-    #[doc(hidden)]
     pub fn current_at(&self) -> Option<Timestamp> {
         self.segment_list().current_at
     }
 
     /// Set [`Self::current_at`]. After a restart it is up to `precision_ms` earlier.
-    #[doc(hidden)]
     pub fn set_current_at(&self, now: Timestamp, precision_ms: u64) {
         let mut list = self.segment_list();
         list.current_at = Some(now);

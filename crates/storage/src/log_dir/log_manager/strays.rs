@@ -13,7 +13,6 @@ use crate::log::dir_name::{index_of_stray, is_stray};
 
 /// The directory of a stray.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Stray {
     pub path: PathBuf,
     /// The topic that it has belonged to, if it says so.
@@ -31,7 +30,6 @@ impl Stray {
 
 impl LogManager {
     /// The strays in the data directories that work, except those that are being deleted.
-    #[doc(hidden)]
     pub fn strays(&self) -> Vec<Stray> {
         let mut paths = Vec::new();
         for dir in self.online_dirs().map(|dir| &dir.log_dir) {
@@ -54,7 +52,6 @@ impl LogManager {
     }
 
     /// Have the next [`Self::housekeeping`] delete a stray.
-    #[doc(hidden)]
     pub fn delete_stray(&self, stray: Stray, now: Timestamp) {
         lock(&self.pending_deletes).push(PendingDelete {
             path: stray.path,

@@ -18,7 +18,6 @@ pub(super) struct Backlog {
 }
 
 /// The turn of one thread to work off the backlog of a data directory.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Writeback(Arc<Journal>);
 
@@ -40,7 +39,6 @@ impl PartitionLog {
 
 impl Journal {
     /// The turn, if logs wait for their writeback and nobody else has it.
-    #[doc(hidden)]
     pub fn take_writeback(self: &Arc<Self>) -> Option<Writeback> {
         let Backlog { logs, is_taken } = &self.backlog;
         let is_due = self.is_ready() && !is_taken.load(Ordering::Relaxed) && !lock(logs).is_empty();

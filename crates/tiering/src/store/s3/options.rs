@@ -48,7 +48,6 @@ impl S3Options {
     }
 
     /// The same options for a command, which repeats a request for longer than a broker does.
-    #[doc(hidden)]
     #[must_use]
     pub fn for_command(mut self) -> Self {
         self.aws.is_for_command = true;

@@ -11,13 +11,13 @@ use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::testing::seeds;
 use ottla_storage::fs::{Fs, OpenMode, read_up_to, write_all_at};
+use ottla_metadata::cache::MetadataCache;
+use ottla_partition::Partition;
+use ottla_runtime::shutdown::Shutdown;
+use ottla_telemetry::events::EventLog;
 
 use super::{BROKERS, Simulation};
-use crate::metadata::cache::MetadataCache;
-use crate::partition::Partition;
 use crate::replica::repair::Repair;
-use crate::shutdown::Shutdown;
-use crate::telemetry::events::EventLog;
 
 /// Where the bytes begin that the checksum of a batch covers, and a length that each batch has.
 const CHECKED: std::ops::Range<u64> = 21..61;

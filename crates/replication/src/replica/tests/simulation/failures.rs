@@ -6,9 +6,9 @@ use std::sync::{Arc, OnceLock};
 
 use ottla_protocol::ids::BrokerId;
 use ottla_storage::fs::crash::CrashFs;
+use ottla_runtime::clock::Clock;
 
 use super::{BROKERS, Broker, Message, SESSION, Simulation};
-use crate::clock::Clock;
 
 impl Simulation {
     /// Stop a broker in any way that the cluster has to survive.

@@ -7,9 +7,9 @@ use ottla_protocol::declared::ottla_presence::{RESTARTED, UNSYNCED};
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_protocol::testing::seeds;
 use ottla_storage::fs::crash::CrashFs;
+use ottla_runtime::clock::Clock;
 
 use super::{BROKERS, Fault, Simulation};
-use crate::clock::Clock;
 use crate::replica::tests::metadata::{Metadata, SESSION};
 use crate::replica::tests::node::Setup;
 

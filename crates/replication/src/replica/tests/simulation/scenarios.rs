@@ -8,12 +8,12 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, Offset, ProducerEpoch, ProducerId};
 use ottla_protocol::record::EndTxnMarker;
 use ottla_storage::{AppendOrigin, Fs};
+use ottla_runtime::clock::Clock;
+use ottla_config::topic_name::OFFSETS_TOPIC;
+use ottla_partition::Partition;
+use ottla_partition::testing::batch;
 
 use super::{BROKERS, Message, Simulation};
-use crate::clock::Clock;
-use crate::metadata::topic_name::OFFSETS_TOPIC;
-use crate::partition::Partition;
-use crate::partition::testing::batch;
 use crate::replica::tests::checker::content;
 use crate::replica::tests::metadata::{Metadata, TOPIC};
 use crate::replica::tests::node::Setup;
@@ -346,7 +346,7 @@ fn a_follower_whose_start_is_above_the_leaders_end_copies_the_log_again() {
     let mut cluster = Simulation::calm();
     let (leader, follower) = (cluster.replica(ONE), cluster.replica(TWO));
     let end = leader.reader().log_end_offset();
-    let wrong = crate::partition::follower::Truncation::Fully(end.plus(50));
+    let wrong = ottla_partition::follower::Truncation::Fully(end.plus(50));
     let manager = &cluster.node(TWO).unwrap().manager;
     manager
         .truncate_follower(&follower, follower.leader_epoch(), wrong)

@@ -2,9 +2,9 @@
 
 use ottla_protocol::ids::Offset;
 use ottla_protocol::testing::seeds;
+use ottla_runtime::clock::Clock;
 
 use super::{ONE, Simulation, THREE, TWO};
-use crate::clock::Clock;
 
 /// Broker 1 leads and has `count` records that the others lack. A response holds one of them.
 fn with_backlog(count: usize) -> Simulation {

@@ -1,0 +1,336 @@
+//! What the commands that talk to a cluster have in common: the flags of the connection, the runtime, errors and exit codes.
+
+use std::future::Future;
+use std::io;
+use std::io::{ErrorKind, Write};
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::time::Duration;
+
+use clap::Args;
+use ottla_protocol::declared::ottla_restore::RESTORING_CLIENT_ID;
+use thiserror::Error;
+use ottla_client::address::Address;
+use ottla_client::{Client, ClientConfig, ClientError, Retry, still_trying};
+use ottla_runtime::computation::spawn;
+use ottla_config::Endpoint;
+use ottla_metadata::internal_topic::FORCING_CLIENT_ID;
+
+use super::exit::{Exit, fail};
+use super::{load, ConfigArgs, container, progress, surroundings};
+use super::load::read;
+use super::printable::printable;
+
+/// The address without flag, variable and file.
+const DEFAULT_SERVER: &str = "localhost:9092";
+/// The exit code after a signal.
+pub(super) const INTERRUPTED: u8 = 130;
+const HEADING: &str = "Connection";
+/// Default of `--bootstrap-server`.
+const SERVER_VARIABLE: &str = "OTTLA_BOOTSTRAP_SERVER";
+/// Default of `--command-config`.
+const CONFIG_VARIABLE: &str = "OTTLA_COMMAND_CONFIG";
+
+/// How to reach a cluster.
+#[derive(Args, Clone, Debug, Default)]
+pub(super) struct ConnectArgs {
+    /// Comma-separated bootstrap brokers, as HOST:PORT or PLAINTEXT://HOST:PORT. Defaults to bootstrap.servers in the
+    /// --command-config file, then $OTTLA_BOOTSTRAP_SERVER, then localhost:9092. Inside a container, defaults to that
+    /// container's node
+    #[arg(short = 'b', long, aliases = ["brokers", "broker-list", "bootstrap-servers"], value_name = "HOST:PORT", value_parser = addresses, help_heading = HEADING)]
+    bootstrap_server: Vec<Addresses>,
+    /// Kafka client properties file with security.protocol, sasl.* and ssl.* settings. Defaults to
+    /// $OTTLA_COMMAND_CONFIG
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    command_config: Option<PathBuf>,
+    /// Seconds to wait for a broker that is still starting. By default, the command fails immediately if no broker
+    /// responds
+    #[arg(long, value_name = "SECONDS", help_heading = HEADING)]
+    wait: Option<u32>,
+    /// A client id for which the brokers make an exception.
+    #[arg(skip)]
+    client_id: Option<&'static str>,
+}
+
+impl ConnectArgs {
+    /// How long the command waits for brokers that are starting.
+    pub(super) fn wait(&self) -> Option<Duration> {
+        self.wait.map(|seconds| Duration::from_secs(seconds.into()))
+    }
+
+    /// Whether the command line has any of these options.
+    pub(super) fn is_given(&self) -> bool {
+        !self.bootstrap_server.is_empty() || self.command_config.is_some() || self.wait.is_some()
+    }
+
+    pub(super) fn command_config(&self) -> Option<&Path> {
+        self.command_config.as_deref()
+    }
+
+    /// If `is_forced`, the brokers accept changes that break an internal topic.
+    pub(super) fn forcing(&self, is_forced: bool) -> Self {
+        Self {
+            client_id: is_forced.then_some(FORCING_CLIENT_ID),
+            ..self.clone()
+        }
+    }
+
+    /// The brokers take the records as they are, whatever the topic's configs say.
+    pub(super) fn restoring(&self) -> Self {
+        Self {
+            client_id: Some(RESTORING_CLIENT_ID),
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn waiting(self, seconds: u32) -> Self {
+        Self {
+            wait: Some(seconds),
+            ..self
+        }
+    }
+}
+
+/// The value of one `--bootstrap-server`.
+#[derive(Clone, Debug)]
+struct Addresses(Vec<Address>);
+
+/// Flags of the commands that administer a cluster.
+#[derive(Args, Clone, Debug)]
+pub(super) struct Common {
+    #[command(flatten)]
+    pub(super) connect: ConnectArgs,
+    /// Print one JSON object per line
+    #[arg(long)]
+    pub(super) json: bool,
+}
+
+/// Why a command fails.
+#[derive(Debug, Error)]
+pub enum CommandError {
+    /// The cluster refuses or does not answer.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// Standard input or output.
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    /// The command line or a file cannot be used.
+    #[error("{0}")]
+    Config(String),
+    /// Anything else; the text says what to do.
+    #[error("{0}")]
+    Failed(String),
+    /// The change could delete records, as the text says, and the user has not confirmed it.
+    #[error("{0} Add --yes to apply it anyway")]
+    Unconfirmed(String),
+    /// A signal has ended the work before it was complete.
+    #[error("{0}")]
+    Interrupted(String),
+}
+
+impl CommandError {
+    fn exit(&self) -> Exit {
+        match self {
+            Self::Config(_) => Exit::Config,
+            Self::Client(_) | Self::Io(_) | Self::Failed(_) | Self::Unconfirmed(_) => Exit::Failure,
+            Self::Interrupted(_) => Exit::Signal(INTERRUPTED),
+        }
+    }
+}
+
+/// Connects and runs a command. A closed pipe is not an error.
+pub(super) fn run<F>(args: &ConnectArgs, command: impl FnOnce(Client) -> F) -> Exit
+where
+    F: Future<Output = Result<Exit, CommandError>>,
+{
+    run_boxed(args, Box::new(|client| Box::pin(command(client))))
+}
+
+/// A running command of any type.
+type Running<'a> = Pin<Box<dyn Future<Output = Result<Exit, CommandError>> + 'a>>;
+
+/// [`run`], compiled once for all commands.
+fn run_boxed<'a>(args: &ConnectArgs, command: Box<dyn FnOnce(Client) -> Running<'a> + 'a>) -> Exit {
+    if let Some((config, stop, limit)) =
+        surroundings::console(|it, _| (it.client.clone(), it.stop.clone(), it.limit))
+    {
+        let outcome = spawn::block_on(&tokio::runtime::Handle::current(), async {
+            let cause = tokio::select! {
+                outcome = async { command(Client::connect(config).await?).await } => return outcome,
+                () = stop.requested() => "the broker is stopping".to_owned(),
+                () = tokio::time::sleep(limit) => format!("a broker or a partition has not answered for {} s", limit.as_secs()),
+            };
+            Err(CommandError::Interrupted(format!(
+                "{cause}. A change may have been made all the same, so look before you try again"
+            )))
+        });
+        return outcome.unwrap_or_else(|error| {
+            notice(&error.to_string());
+            error.exit()
+        });
+    }
+    let outcome = config(args).and_then(|config| {
+        // Responses are read on the worker while this thread formats and writes.
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()?;
+        let work = async {
+            let client = connect(config, args.wait()).await?;
+            client.check_bootstrap_servers().await?;
+            command(client).await
+        };
+        let outcome = still_trying::telling(notice, || runtime.block_on(work));
+        // A thread may still wait for standard input.
+        runtime.shutdown_background();
+        outcome
+    });
+    conclude(outcome)
+}
+
+/// Prints the error of a command, if it has one.
+pub fn conclude(outcome: Result<Exit, CommandError>) -> Exit {
+    match outcome {
+        Ok(exit) => exit,
+        Err(CommandError::Io(error)) if error.kind() == ErrorKind::BrokenPipe => Exit::Success,
+        Err(error) => {
+            if let CommandError::Unconfirmed(losses) = &error {
+                surroundings::note_cause(ottla_client::invocation::Cause::Unconfirmed(
+                    printable(losses).to_string(),
+                ));
+            }
+            fail(error.exit(), &printable(&error.to_string()))
+        }
+    }
+}
+
+/// Connects. With `wait`, tries again for that long until a broker answers and its cluster has a running broker.
+async fn connect(config: ClientConfig, wait: Option<Duration>) -> Result<Client, ClientError> {
+    // One timeout ends all attempts, also one that hangs.
+    const UNLIMITED: Duration = Duration::from_secs(1 << 40);
+    let Some(limit) = wait.filter(|limit| !limit.is_zero()) else {
+        return Client::connect_with_notices(config, notice).await;
+    };
+    let (mut retry, mut last_error) = (Retry::within(UNLIMITED), None);
+    let attempts = async {
+        loop {
+            let attempt = async {
+                let client = Client::connect_with_notices(config.clone(), notice).await?;
+                client.wait_for_brokers(1, UNLIMITED).await?;
+                Ok::<_, ClientError>(client)
+            };
+            match attempt.await {
+                Err(error) if error.is_retriable() => {
+                    if last_error.is_none() {
+                        notice(&format!("{error}; trying again for {} s", limit.as_secs()));
+                    }
+                    last_error = Some(error);
+                }
+                outcome => return outcome,
+            }
+            retry.wait().await;
+        }
+    };
+    let outcome = tokio::time::timeout(limit, attempts).await;
+    let too_late = format!("no broker is running after {} s", limit.as_secs());
+    outcome.unwrap_or_else(|_| Err(last_error.unwrap_or(ClientError::NotAvailable(too_late))))
+}
+
+/// Prints a line on standard error about a command that goes on.
+pub fn notice(text: &str) {
+    if surroundings::console(|_, printed| printed.notices.push(text.to_owned())).is_none() {
+        progress::clear_line();
+        // The command may outlast its terminal.
+        let line = format!("ottla: {}\n", printable(text));
+        let _ = io::stderr().write_all(line.as_bytes());
+    }
+}
+
+fn addresses(text: &str) -> Result<Addresses, String> {
+    let list = Address::list(text)?;
+    match list.is_empty() {
+        true => Err("it has no address".to_owned()),
+        false => Ok(Addresses(list)),
+    }
+}
+
+/// An environment variable that is not empty.
+pub(super) fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|text| !text.is_empty())
+}
+
+/// As [`variable`], unless the file that the command line names sets one of `keys`: an option outranks the environment.
+pub(super) fn variable_unless_set(
+    name: &str,
+    file: Option<&Path>,
+    keys: &[&str],
+) -> Option<String> {
+    // A file that cannot be read is reported when the connection is configured.
+    let is_set = |path| read(path).is_ok_and(|bytes| ClientConfig::file_sets_any(&bytes, keys));
+    variable(name).filter(|_| !file.is_some_and(is_set))
+}
+
+/// The file of `--command-config`, or its default.
+pub(super) fn config_file(named: Option<&Path>) -> Option<PathBuf> {
+    named
+        .map(Path::to_owned)
+        .or_else(|| variable(CONFIG_VARIABLE).map(PathBuf::from))
+}
+
+fn config(args: &ConnectArgs) -> Result<ClientConfig, CommandError> {
+    let lists = args.bootstrap_server.iter();
+    let mut given: Vec<_> = lists.flat_map(|list| list.0.clone()).collect();
+    let keys = ["bootstrap.servers", "metadata.broker.list"];
+    if given.is_empty()
+        && let Some(text) = variable_unless_set(SERVER_VARIABLE, args.command_config(), &keys)
+    {
+        let failed = |error| CommandError::Config(format!("{SERVER_VARIABLE}: {error}"));
+        given = addresses(&text).map_err(failed)?.0;
+    }
+    let endpoints = given.iter().map(|address| address.endpoint.clone());
+    let bootstrap = (!given.is_empty()).then(|| endpoints.collect::<Vec<_>>());
+    let mut config = match config_file(args.command_config()) {
+        None => match bootstrap {
+            Some(bootstrap) => ClientConfig::plaintext(bootstrap),
+            None => own_node().unwrap_or_else(|| ClientConfig::plaintext(Vec::new())),
+        },
+        Some(path) => {
+            let failed = |error: &dyn std::fmt::Display| {
+                CommandError::Config(format!("{}: {error}", path.display()))
+            };
+            let bytes = read(&path).map_err(|error| failed(&error))?;
+            ClientConfig::parse(&bytes, bootstrap, &|name| std::env::var(name).ok(), &read)
+                .map_err(|error| failed(&error))?
+        }
+    };
+    for address in &given {
+        address.check(config.protocol).map_err(|reason| {
+            CommandError::Config(format!(
+                "{reason}. Set security.protocol in the file of --command-config"
+            ))
+        })?;
+    }
+    config.client_id = args.client_id.unwrap_or(config.client_id);
+    for warning in config.warnings() {
+        eprintln!("ottla: warning: {}", printable(warning));
+    }
+    if config.bootstrap.is_empty() {
+        config.bootstrap = vec![Endpoint::parse(DEFAULT_SERVER).map_err(CommandError::Config)?];
+    }
+    Ok(config)
+}
+
+/// How a command that is told nothing reaches the node of its container. The addresses that the nodes advertise to clients
+/// often work only outside, and a secured node lets in nobody without a login.
+fn own_node() -> Option<ClientConfig> {
+    let loaded = container::is_inside().then(|| load::of_running_node(&ConfigArgs::default()))?;
+    match loaded.and_then(|it| it.config.map_err(|error| error.to_string())) {
+        Ok(config) => ClientConfig::for_own_node(&config),
+        Err(error) => {
+            notice(&format!(
+                "the settings of this container's node are not used: {error}"
+            ));
+            None
+        }
+    }
+}

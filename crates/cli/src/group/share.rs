@@ -1,0 +1,153 @@
+//! Share groups (KIP-932), which have other requests than consumer groups. Their offset in a partition is that of the first
+//! record that is not done, and several members can read one partition.
+
+use std::collections::BTreeMap;
+
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::alter_share_group_offsets::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic};
+use ottla_protocol::declared::delete_share_group_offsets::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic};
+use ottla_protocol::declared::describe_share_group_offsets::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup};
+use ottla_protocol::declared::share_group_describe::ShareGroupDescribeRequest;
+use ottla_protocol::ids::{Offset, TopicPartition};
+use ottla_client::{Client, ClientError, PATIENCE, Retry, check, topic_partition};
+
+use super::Member;
+use crate::configs::text;
+
+/// The state of a share group.
+#[derive(Default)]
+pub(super) struct ShareGroup {
+    /// All members that read a partition, separated by commas.
+    pub(super) members: BTreeMap<TopicPartition, Member>,
+    pub(super) offsets: BTreeMap<TopicPartition, Offset>,
+    /// Records that are not done, if the broker counts them: some after the offset may be.
+    pub(super) lags: BTreeMap<TopicPartition, i64>,
+}
+
+/// `None` if there is no share group with this name.
+pub(super) async fn describe(
+    client: &Client,
+    group: &str,
+) -> Result<Option<ShareGroup>, ClientError> {
+    // This has retries of its own. Those below would double the wait for a coordinator that does not answer.
+    client.coordinator(group).await?;
+    let attempt = async || ask(client, group).await;
+    Retry::within(PATIENCE).run(attempt).await
+}
+
+async fn ask(client: &Client, group: &str) -> Result<Option<ShareGroup>, ClientError> {
+    let coordinator = client.coordinator(group).await?;
+    if coordinator.version::<ShareGroupDescribeRequest>(1).is_err() {
+        return Ok(None);
+    }
+    let request = ShareGroupDescribeRequest {
+        group_ids: vec![group.to_owned()],
+        include_authorized_operations: false,
+    };
+    let mut found = ShareGroup::default();
+    for described in coordinator.call(&request, 1).await?.groups {
+        let none = [
+            ResponseError::GroupIdNotFound,
+            ResponseError::UnsupportedVersion,
+        ];
+        if none
+            .iter()
+            .any(|error| error.code() == described.error_code)
+        {
+            return Ok(None);
+        }
+        check_group(described.error_code, &described.error_message, group)?;
+        for member in &described.members {
+            for topic in &member.assignment.topic_partitions {
+                for index in &topic.partitions {
+                    let partition = topic_partition(&topic.topic_name, *index);
+                    let readers = found.members.entry(partition).or_default();
+                    let comma = if readers.host.is_empty() { "" } else { "," };
+                    readers.client_id += &format!("{comma}{}", member.client_id);
+                    readers.host += &format!("{comma}{}", member.client_host);
+                }
+            }
+        }
+    }
+    let request = DescribeShareGroupOffsetsRequest {
+        groups: vec![DescribeShareGroupOffsetsRequestGroup {
+            group_id: group.to_owned(),
+            topics: None,
+        }],
+    };
+    for described in coordinator.call(&request, 1).await?.groups {
+        check_group(described.error_code, &described.error_message, group)?;
+        for topic in &described.topics {
+            for one in &topic.partitions {
+                check_group(one.error_code, &one.error_message, group)?;
+                let partition = topic_partition(&topic.topic_name, one.partition_index);
+                if one.lag >= 0 {
+                    found.lags.insert(partition.clone(), one.lag);
+                }
+                if one.start_offset >= 0 {
+                    found.offsets.insert(partition, Offset(one.start_offset));
+                }
+            }
+        }
+    }
+    Ok(Some(found))
+}
+
+/// Sets the offsets of a share group without members.
+pub(super) async fn set_offsets(
+    client: &Client,
+    group: &str,
+    offsets: &BTreeMap<TopicPartition, Offset>,
+) -> Result<(), ClientError> {
+    let mut topics: Vec<AlterShareGroupOffsetsRequestTopic> = Vec::new();
+    for (partition, offset) in offsets {
+        let wanted = AlterShareGroupOffsetsRequestPartition {
+            partition_index: partition.partition.0,
+            start_offset: offset.0,
+        };
+        match topics.last_mut() {
+            Some(last) if last.topic_name == partition.topic => last.partitions.push(wanted),
+            _ => topics.push(AlterShareGroupOffsetsRequestTopic {
+                topic_name: partition.topic.clone(),
+                partitions: vec![wanted],
+            }),
+        }
+    }
+    let request = AlterShareGroupOffsetsRequest {
+        group_id: group.to_owned(),
+        topics,
+    };
+    let response = client.coordinator(group).await?.call(&request, 0).await?;
+    check_group(response.error_code, &response.error_message, group)?;
+    for one in response
+        .responses
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+    {
+        check_group(one.error_code, &one.error_message, group)?;
+    }
+    Ok(())
+}
+
+/// Deletes the offsets of a share group without members in one topic.
+pub(super) async fn delete_offsets(
+    client: &Client,
+    group: &str,
+    topic: &str,
+) -> Result<(), ClientError> {
+    let request = DeleteShareGroupOffsetsRequest {
+        group_id: group.to_owned(),
+        topics: vec![DeleteShareGroupOffsetsRequestTopic {
+            topic_name: topic.to_owned(),
+        }],
+    };
+    let response = client.coordinator(group).await?.call(&request, 0).await?;
+    check_group(response.error_code, &response.error_message, group)?;
+    let mut results = response.responses.iter();
+    results.try_for_each(|it| check_group(it.error_code, &it.error_message, group))
+}
+
+fn check_group(code: i16, message: &Option<String>, group: &str) -> Result<(), ClientError> {
+    let message = message.as_deref().map(text);
+    check(code, message.as_ref(), format!("group {group}"))
+}

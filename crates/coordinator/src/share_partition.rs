@@ -1,0 +1,26 @@
+//! Share groups, as seen from the partitions that this broker leads (KIP-932): which member works on which records.
+//!
+//! [`share_partition`] decides, [`share_partition_manager`] has all share partitions and sessions,
+//! [`delayed_share_fetch`] reads the log and waits, and `dead_letter_queue` writes what no member could process.
+
+mod counters;
+mod dead_letter_contents;
+mod dead_letter_producer;
+mod dead_letter_queue;
+mod dead_letter_topic;
+pub mod dead_letters;
+pub mod delayed_share_fetch;
+pub mod group_settings;
+pub mod in_flight;
+mod in_flight_batches;
+mod lost_records;
+mod metrics;
+pub mod share_partition;
+pub mod share_partition_handle;
+pub mod share_partition_manager;
+pub mod share_session;
+mod stuck_groups;
+pub mod waiting;
+
+#[cfg(test)]
+mod tests;

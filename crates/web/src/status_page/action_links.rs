@@ -1,0 +1,57 @@
+//! The links from the pages to the forms of the console.
+
+use maud::{Html, html};
+
+use crate::listener::html::{Link, link};
+
+fn button(url: &Link, title: &str) -> Html {
+    html! { " " a.button.plain href=(url) { (title) } }
+}
+
+pub(super) fn of_topics() -> Html {
+    button(&link("/console/create-topic"), "Create topic")
+}
+
+pub(super) fn of_topic(topic: &str) -> Html {
+    let forms = [
+        ("/console/write", "Produce record"),
+        ("/console/configure", "Configure"),
+        ("/console/add-partitions", "Add partitions"),
+        ("/console/empty", "Empty"),
+        ("/console/delete-topic", "Delete"),
+    ];
+    html! { @for (path, title) in forms { (button(&link(path).with("topic", topic), title)) } }
+}
+
+/// `with_search` adds the parameters of the search that is shown.
+pub(super) fn of_records(topic: &str, with_search: impl Fn(Link) -> Link) -> Html {
+    html! {
+        (button(&link("/console/write").with("topic", topic), "Produce record"))
+        (button(&with_search(link("/console/download").with("topic", topic)), "Download"))
+        (button(&with_search(link("/console/send-all").with("topic", topic)), "Resend all"))
+    }
+}
+
+pub(super) fn of_record(topic: &str, partition: i32, offset: i64) -> Html {
+    let url = |path| {
+        link(path)
+            .with("topic", topic)
+            .with("partition", partition)
+            .with("offset", offset)
+    };
+    html! { a href=(url("/console/send-again")) { "Resend" } " " a href=(url("/console/edit")) { "Edit and resend" } }
+}
+
+pub(super) fn of_position(group: &str, topic: &str, partition: i32) -> Html {
+    let url = link("/console/skip")
+        .with("group", group)
+        .with("topic", topic);
+    html! { a href=(url.with("partition", partition)) { "Skip record" } }
+}
+
+pub(super) fn of_group(id: &str) -> Html {
+    html! {
+        (button(&link("/console/reset-offsets").with("group", id), "Reset offsets"))
+        (button(&link("/console/delete-group").with("group", id), "Delete"))
+    }
+}
