@@ -1,16 +1,18 @@
-//! The command line of `ottla`, and all commands that need no server.
+//! The command line of `ottla`, and all commands that need no server. `ottla` without a subcommand is `ottla serve`.
 //!
-//! `cli.rs` lists the commands, and each has a file of its name under `cli`.
+//! This file lists the commands, and each has a file of its name.
 //!
 //! # Where to look
 //!
 //! | Question | File |
 //! |---|---|
-//! | Which commands does `ottla-broker` run? | `cli/node_command.rs` |
-//! | What understands the command lines of other tools? | `cli/habits.rs`; `cli/stand_in.rs` acts as Kafka's tools in the drop-in image |
-//! | Where do the commands of `ottla cluster` put a replica? | `planner.rs` in `ottla-metadata`; `cli/cluster/reassignment.rs` asks it, and carries the plan out |
-//! | How does a command know that ACLs hide nothing from it? | `cli/visibility.rs` |
-//! | When may a voter be retired? | `Voters::without` in `cli/cluster/voters.rs` |
+//! | Which commands does `ottla-broker` run? | `node_command.rs` |
+//! | What understands the command lines of other tools? | `habits.rs` has the hints; `stand_in.rs` is the shim for Kafka's tools in the drop-in image |
+//! | Where do the commands of `ottla cluster` put a replica? | `planner.rs` in `ottla-controller`; `cluster/reassignment.rs` asks it, and carries the plan out |
+//! | How does a command know that ACLs hide nothing from it? | `visibility.rs` |
+//! | When may a voter be decommissioned? | `Voters::without` in `cluster/voters.rs` |
+//! | Which commands does the console run? | `for_console.rs` |
+//! | How is one topic restored from a backup? | `restore` reads its committed records, and writes them as a producer |
 
 use std::path::PathBuf;
 

@@ -1,13 +1,18 @@
-//! A Kafka client. Its connections serve replication, mirrors, the coordinators and requests to controllers.
+//! A Kafka client, for the commands and for the connections between nodes: replication, mirrors, coordinators and
+//! requests to controllers.
 //!
-//! The commands also use its metadata, producer, consumer and groups. They share `place`, `filter` and `schema_decoder`
-//! with the status page.
+//! `Client` knows the brokers of a cluster, and has a connection to each that was needed. Requests and responses are
+//! the generated types, which callers build and read themselves. `Retry` looks up again what changes while a cluster
+//! runs, above all leaders and coordinators. The commands share `place`, `filter` and `schema_decoder` with the web
+//! pages.
 //!
 //! # Where to look
 //!
 //! | Question | File |
 //! |---|---|
-//! | What keeps a request from reaching another cluster? | `client/identity.rs`, which checks each new connection |
+//! | What keeps a request from reaching another cluster? | `identity.rs`, which checks each new connection |
+//! | How does the console act as its user? | `on_behalf.rs` gives a connection that user's principal |
+//! | Where are the failures of a node's own requests recorded? | `own_failures.rs` |
 
 pub mod invocation;
 pub mod internal_produce;

@@ -1,12 +1,22 @@
-//! The table of configuration keys, and typed settings from files, the environment and the command line.
+//! The configuration: a table of keys, the sources of values, and typed settings.
+//!
+//! Each key is declared once, in the file of its subject (`log.rs`, `network.rs`, ...; topic configs in `topic.rs`).
+//! Loading, DescribeConfigs, AlterConfigs and `ottla config docs` all read this table. Names, types, defaults and
+//! validators are those of Apache Kafka 4.3, except that `listeners`, `log.dir`, `node.id` and `process.roles` have
+//! defaults with which a broker starts without a file.
+//!
+//! Precedence, lowest first: default, an image's `OTTLA_DEFAULT_*`, file, `KAFKA_*` environment, `--override`
+//! (`load.rs`). These are fixed at the start. Dynamic configs of the cluster, the broker and the topic are in the
+//! metadata image, and take precedence over all of them (`dynamic.rs`).
 //!
 //! # Where to look
 //!
 //! | Question | File |
 //! |---|---|
-//! | Which settings for protection are refused? | `config/protection.rs` and `config/unapplied.rs` at the start, `config/dynamic_protection.rs` later |
-//! | Which settings follow from `controller.quorum.voters`? | `config/voter_list.rs` |
-//! | Which settings follow from the memory of a container? | `config/memory_budget.rs`; `config/control_group.rs` finds the limit |
+//! | Which settings for protection are refused? | `protection.rs` and `unapplied.rs` at the start, `dynamic_protection.rs` later |
+//! | Which settings follow from `controller.quorum.voters`? | `voter_list.rs` |
+//! | Which settings follow from the memory of a container? | `memory_budget.rs`; `control_group.rs` finds the limit |
+//! | Who counts the use of the memory budget? | `state_budget.rs`; each `MemoryLimit` reports its reservations, and `ottla-node` measures metadata and producers |
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,8 +1,34 @@
-//! Request handlers, one file per API. [`APIS`], `OWN_APIS` and, for the controller listeners, [`CONTROLLER_APIS`] are the
-//! only lists of them: dispatch, ApiVersions and metric labels read these. Everything specific to an API is in its own file, as
-//! an implementation of `Handler`.
-//! The shape of its request, which bounds the decoder, is in `ottla_protocol::guard::shapes`, unless its messages
-//! are tables in `ottla_protocol::declared`.
+//! The request handlers, one file for each API or small family of APIs.
+//!
+//! `APIS`, `OWN_APIS` and, for the controller listeners, `CONTROLLER_APIS` are the only lists of them: dispatch,
+//! ApiVersions and metric labels read these.
+//!
+//! # Adding an API
+//!
+//! Describe its request in `guard/shapes` of `ottla-protocol`, or declare its messages in `declared` there if
+//! `kafka-protocol` lacks them. Implement `Handler` in a new file, and add it to `APIS` or `CONTROLLER_APIS`. The file
+//! contains everything specific to the API: name, versions, which error codes are counted, where the throttle time
+//! goes, and which permissions the client needs. An API that only Ottla's brokers and commands send goes into
+//! `OWN_APIS`, of which ApiVersions tells no other client.
+//!
+//! # Produce and Fetch
+//!
+//! `produce.rs` validates each batch with `ValidBatch::check`. For a topic that checks schemas,
+//! `produce/schema_check.rs` also looks up the ids in its records. `produce/delayed_produce.rs` holds a response that
+//! waits for a commit.
+//!
+//! `fetch.rs` requests ranges of segment files from each partition: whole batches up to the high watermark or last
+//! stable offset. In a fetch session it does so only for the partitions that have changed. While it waits for more
+//! bytes, it reads only those that change (`fetch/min_bytes.rs`). A fetch that misses the page cache looks up its other
+//! partitions concurrently (`fetch/look_ahead.rs`).
+//!
+//! # Where to look
+//!
+//! | Question | File |
+//! |---|---|
+//! | How many bytes does a fetch return? | `fetch/max_bytes.rs` |
+//! | What protects the internal topics? | `protected_topics.rs`, by the rules in `ottla-metadata` |
+//! | How does an error reach the status? | every response passes `outcomes.rs`, which tells `client_usage` in `ottla-node` |
 
 use std::fmt::Debug;
 use std::future::Future;

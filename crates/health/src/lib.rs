@@ -1,7 +1,14 @@
-//! What is wrong with a cluster. `ottla cluster status`, the status page and the metric each find out a [`ClusterState`] in
-//! their own way. [`assess`] merges the problems that the brokers list, and adds what is wrong between them. `causes` sorts
-//! that by cause, with the help of `refusals`, `replication` and `symptoms`. `impact` says what it means for clients.
-//! `balance`, `listeners`, `racks` and `deletion_settings` compare the brokers. No I/O.
+//! What is wrong with a cluster as a whole, as functions over plain data.
+//!
+//! `ottla cluster status`, the status page and the metric each build a `ClusterState` in their own way. `assess` merges
+//! the problems that the brokers list, and adds what is wrong between them.
+//!
+//! | Module | Content |
+//! |---|---|
+//! | `causes`, with `refusals`, `replication` and `symptoms` | the cause under which a failure is listed |
+//! | `impact` | the first line: what it means for clients |
+//! | `controllers` | the state of the voters |
+//! | `balance`, `listeners`, `racks`, `deletion_settings` | comparisons between the brokers |
 
 use ottla_text::first_of;
 use std::collections::{BTreeMap, BTreeSet};

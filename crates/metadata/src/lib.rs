@@ -1,39 +1,27 @@
-//! The state of a cluster as KRaft records, the image that is built from them, and the controller that writes them.
+//! The state of a cluster as KRaft records, and the immutable image that is built from them.
 //!
-//! The modules, the highest layer first:
+//! Handlers read an `Arc<MetadataImage>`. A new image is published by the controller of a single node, by the voter of
+//! a combined node, or by a broker that fetches the metadata log. `ottla-controller` decides what is written.
 //!
 //! | Module | Content |
 //! |---|---|
-//! | `cluster_health` | what is wrong with a cluster: the verdict of `ottla cluster status`, the status page and the metric of problems, over plain data |
-//! | `metadata` | records, metadata log, image, controller, publisher; `voter` replicates the controller, and `controller_server.rs` is what brokers see of that |
-//! | `planner` | where replicas and leaders should be: the plans of `ottla cluster rebalance` and its siblings, and of a controller that heals |
+//! | `record`, `raft_batch`, `snapshot` | the formats of the metadata log |
+//! | `image`, `delta` | the image, and how records change it |
+//! | `changes` | the events that describe such a change |
+//! | `cache`, `metadata_publisher` | the current image, and who is told of a new one |
+//! | `controller_client`, `api_error` | how a broker calls its controller, and the errors that it gets |
 //! | `response_budget` | the maximum size of describe responses |
-//!
-//! # The controller
-//!
-//! The controller works in *rounds* (`metadata/round.rs`), one at a time: it decides on the waiting calls with an image
-//! of its own, commits their records, and only then publishes and answers. A single node commits by syncing its log
-//! (`metadata/embedded_controller.rs`), and has no Raft.
-//!
-//! A voter (`metadata/voter`) commits a round as one entry of Raft, which every voter applies to its metadata log and
-//! its image. A new leader first *claims* the next epoch with an entry. Each entry names the epoch and offset that it
-//! was decided on, and is skipped if the log has moved. The controller is a server of its own, with its own threads and
-//! a `Broker` without partitions; its connections have the table `CONTROLLER_APIS`. A heartbeat counts from its arrival
-//! (`controller/heartbeat_manager.rs`), so a slow round fences nobody. The request in an envelope runs through its
-//! usual handler, with the principal of the client. The node's own broker calls the active controller like any other,
-//! and takes its images from the voter (`cluster/local_reader.rs`). While that voter gets no entries, the broker
-//! fetches the metadata from the active controller into memory (`cluster/detour.rs`).
 //!
 //! # Where to look
 //!
 //! | Question | File |
 //! |---|---|
-//! | When may a broker shut down? | `metadata/controller/broker_heartbeat.rs` |
-//! | Where do the replicas of a new partition go? | `metadata/controller/striped_replica_placer.rs` |
-//! | When does the controller move replicas by itself? | `metadata/healing.rs` |
-//! | Which leader does a voter name to brokers? | `metadata/voter/leadership.rs` |
-//! | When does a leader doubt that it still leads? | `metadata/lease.rs` |
-//! | When is a cluster healthy? | `assess` in `cluster_health.rs`; `causes.rs` beside it sorts the findings by cause, and `impact.rs` says whether clients are affected |
+//! | Which configs can a topic have? | `topic_validation.rs`, for a new topic, a topic config and a broker default alike |
+//! | How many replicas does a topic get? | `replication_settings.rs` |
+//! | What may clients do to the internal topics? | `internal_topic.rs`, `tier_metadata.rs` and `schema_topic.rs` |
+//! | What protects records under controllers with a stale ELR? | `image/stale_elr.rs` refuses requests |
+//! | What can an older Kafka read? | `record/version.rs` and `kafka_release.rs` |
+//! | When does a leader doubt that it still leads? | `lease.rs` |
 
 pub mod api_error;
 pub mod restore;

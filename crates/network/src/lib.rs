@@ -1,4 +1,37 @@
-//! Sockets: accept, read frames, write responses in order.
+//! The Kafka listeners: they accept connections, read frames, call the handlers and send the responses in order.
+//!
+//! # Connections
+//!
+//! A connection is one task, which handles one request at a time. Only a Produce response that waits for a commit is
+//! kept as a `DeferredReply`, while further Produce requests are handled; `Connection::answer_parked` waits for it. It
+//! holds none of its request's memory. Produce, Fetch and other requests have separate budgets (`request_memory.rs`),
+//! so followers never wait for the producers that wait for them.
+//!
+//! `ARCHITECTURE.md` describes the three ways in which a connection runs, and what it may block on. A connection whose
+//! next request is always ready gives way to the others after each 64 KiB of requests (`Connection::serve_requests`).
+//!
+//! A client that exceeds its quota receives its response immediately, with `throttle_time_ms`. The connection is muted
+//! for that time (`Connection::stay_muted`), because not all clients respect it. Handlers record usage and raise
+//! `RequestContext::throttle`; the longest throttle time of all quotas applies.
+//!
+//! # Sending records
+//!
+//! `send.rs` sends the encoded pieces of a Fetch response and its file ranges in turn, the ranges by `sendfile`. Ranges
+//! that are not in the page cache are first read by a bounded thread pool (`cold_read.rs`), so that a fetch blocks no
+//! worker. On TLS connections without kernel TLS, `send/encrypted.rs` reads the ranges into TLS records and encrypts
+//! them in place.
+//!
+//! A fetch that misses the page cache starts the connection's read-ahead (`read_ahead.rs`). `drop_behind.rs` tracks the
+//! pages that were loaded only for that connection, and `eviction.rs` decides whether to evict them. A warm fetch
+//! starts none of this.
+//!
+//! # Where to look
+//!
+//! | Question | File |
+//! |---|---|
+//! | What ends the connections of a removed user? | `revocations.rs`, when the credentials in the metadata change |
+//! | How does a connection of the console get its user's principal? | `connection/on_behalf.rs` |
+//! | Who finds the requests that succeed, but take long? | `connection/slow_responses.rs` |
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -12,7 +12,8 @@
 //! | `note` | what a handler knows about an error beyond its code |
 //! | `failing`, `streaks` | the failures that go on |
 //! | `watched` | the clients whose successes matter |
-//! | `warning`, `advice` | lasting failures in words, with their remedies |
+//! | `responsible` | which broker is responsible for the subject of a refusal |
+//! | `advice` | the remedy for an error; `ottla-diagnosis` turns lasting failures into problems |
 
 use std::borrow::Cow;
 use std::hash::{BuildHasher, Hash, RandomState};

@@ -1,40 +1,68 @@
-//! The partitions that a broker has, and the quotas of the clients that use them.
+//! A partition with a replica on this broker: its role, its log, its high watermark and the requests that wait for it.
+//! `manager` has all partitions and follows the metadata, and `quota` has the quotas of clients and of throttled
+//! replicas.
 //!
-//! The modules, the highest layer first:
+//! # Commits and fetches
 //!
-//! | Module | Content |
-//! |---|---|
-//! | `partition` | a partition as the broker serves it: role, log, high watermark, fetch sessions, delayed fetches and commits; the manager follows the metadata |
-//! | `quota` | client quotas: which one applies, current usage, throttle times; and the rates of throttled replicas |
-//! | `error_code` | Kafka's error codes for the errors of a log |
+//! Each data directory has a pool in `flusher.rs`. One group commit writes the new batches of all its queued partitions
+//! to the journal at once. The next may linger up to 1 ms for the producers that this one has answered
+//! (`flusher/gathering.rs`). Another thread flushes the logs that have grown, so that no group commit waits behind a
+//! large write. Responses that wait for a commit (Produce, transaction markers, coordinators) use `pending_commits.rs`.
+//!
+//! `delayed_fetch.rs` first reads from memory only, and uses a blocking thread if index or header data has to be read
+//! from disk. If there are too few bytes, it waits for an append or the deadline. A read that fails below the local
+//! start offset goes to the remote tier (`remote_log.rs`).
 //!
 //! # Roles
 //!
-//! For each metadata change, `partition/manager.rs` passes each `Partition` its role: leader, follower or none
-//! (`Partition::apply` in `partition/role.rs`). The coordinators load the shards of the partitions that this broker
-//! leads, and drop the others. `Partition::check_leader` checks role and leader epoch for each request; appends check
-//! the role again with the log locked.
+//! For each metadata change, `manager.rs` passes each `Partition` its role: leader, follower or none
+//! (`Partition::apply` in `role.rs`). The coordinators load the shards of the partitions that this broker leads, and
+//! drop the others. `Partition::check_leader` checks role and leader epoch for each request; appends check the role
+//! again with the log locked.
 //!
 //! # Deleted topics
 //!
-//! A deleted topic can be brought back. Before a deletion is written to the metadata log, `partition/manager/trash.rs`
-//! describes the topic in a *note*, and its logs are then renamed instead of deleted (`log_dir/log_manager/trash.rs` in
-//! `crates/storage`). A topic that is created with the id of one in the trash takes these logs back. After a crash the
+//! A deleted topic can be brought back. Before a deletion is written to the metadata log, `manager/trash.rs` describes
+//! the topic in a *note*, and its logs are then renamed instead of deleted (`log_dir/log_manager/trash.rs` in
+//! `ottla-storage`). A topic that is created with the id of one in the trash takes these logs back. After a crash the
 //! metadata log decides which of the two the next start completes.
+//!
+//! # Who owns which state
+//!
+//! | State | Owner | Readers |
+//! |---|---|---|
+//! | a log | `Partition`, behind a mutex held for one append | `LogReader`, a snapshot without a lock |
+//! | ISR and progress of followers | `LeaderState`, behind a mutex that is locked after the log's | the controller confirms each ISR |
+//! | the high watermark | `Partition::raise_high_watermark` | whatever deletes or acknowledges, by `Partition::offsets`; fetches and ListOffsets, by `Partition::visible` |
+//! | the log start offset | `Partition` advances it; `LogManager` checkpoints it before files are deleted | `LogReader` |
+//! | whether a replica may lack records | `Losses`; the incomplete replicas are also in `ottla.incomplete-replicas` | the controller, while a partition has no leader |
+//! | which replicas may be ahead of their disks | `manager/late_replicas.rs`, once a second, in `ottla.late-replicas` | the next start |
+//! | fetch sessions, quota usage | `FetchSession` and `ClientQuotas`, in memory only. Partitions mark themselves in their sessions when they change | fetches, `/metrics` |
 //!
 //! # Where to look
 //!
 //! | Question | File |
 //! |---|---|
-//! | When is an expired record deleted? | `partition/retention/check.rs`; `expired_records.rs` beside it tells that in advance |
-//! | Where does a partition learn that it leads? | `partition/role.rs` |
-//! | Which partitions does the next fetch of a session read? | `partition/fetch_session.rs` |
-//! | Which replicas are in sync, and which records committed? | `partition/leader_state/`: `shrink_isr.rs`, `expand_isr.rs`, `high_watermark.rs`, `min_insync_replicas.rs` |
-//! | Which replica should a consumer read from? | `partition/replica_selector.rs` |
-//! | What does a replica do that cannot be written? | `partition/write_health.rs`; `partition/manager/directories.rs` reports it to the controller |
-//! | Which logs are left alone, and why? | `partition/manager/unsupported_configs.rs` |
-//! | What keeps producers out of a mirror? | `partition/mirrored.rs` |
-//! | Up to where do consumers see a partition? | `Partition::visible` in `partition/delivery_delay.rs` |
+//! | When is an expired record deleted? | `retention/check.rs`; `expired_records.rs` beside it tells that in advance |
+//! | Where does a partition learn that it leads? | `role.rs` |
+//! | Which partitions does the next fetch of a session read? | `fetch_session.rs` |
+//! | Which replicas are in sync, and which records committed? | `leader_state/`: `shrink_isr.rs`, `expand_isr.rs`, `high_watermark.rs`, `min_insync_replicas.rs` |
+//! | Which replica should a consumer read from? | `replica_selector.rs` |
+//! | What does a replica do that cannot be written? | `write_health.rs`; `manager/directories.rs` reports it to the controller |
+//! | Which logs are left alone, and why? | `manager/unsupported_configs.rs` |
+//! | What keeps producers out of a mirror? | `mirrored.rs` |
+//! | Up to where do consumers see a partition? | `Partition::visible` in `delivery_delay.rs` |
+//! | When is a batch acknowledged before its fsync? | `leader_state/majority.rs` has the rule, and `ahead_of_disk.rs` the permission and its bounds |
+//! | What keeps a late write or marker out of the wrong transaction? | the guards of `verification.rs` |
+//! | How are records deleted that cannot be committed? | `retention/uncommitted.rs`, after `leader_state/stalled_commits.rs` has had the controller empty the ELR |
+//! | Does a follower keep what it truncates? | `kept_tail.rs` |
+//! | What keeps an empty replica from leading, and the only copy from being deleted? | `manager/added_replicas.rs` and `manager/removed_replicas.rs` |
+//! | What happens to a damaged replica? | `manager/scrubber.rs` and every reader that fails (`read_failure.rs`) make it suspect (`damage.rs`); `ottla-replication` repairs it |
+//! | Which replicas may lack records, and when is one copied anew? | `manager/losses.rs` has the table of states |
+//! | What happens when a disk hangs or is slow? | `disk_health.rs` decides; `leader_state/slow_followers.rs` keeps it out of the ISR |
+//! | What if a log cannot be opened or created? | `offline.rs` retries |
+//! | What if a data directory is missing, or returns? | `directory_history.rs` compares the directories with those that the node has had; `manager/missing_dirs.rs` keeps replicas waiting |
+//! | Where are the failures of the node's own work recorded? | `manager/own_failures.rs` |
 
 use std::io;
 use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU64, Ordering};

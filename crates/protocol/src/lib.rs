@@ -3,6 +3,10 @@
 //! This crate does no I/O, reads no clock and has no async code. The generated messages of the `kafka-protocol` crate
 //! are re-exported as [`messages`]; our own and some of Kafka's are [`declared`] here. Requests from the network are
 //! checked by [`guard`] before they are decoded, so that a wrong count cannot exhaust the memory.
+//!
+//! `produce_request` and `fetch_request` read requests without tagged fields themselves, and leave others to the guard
+//! and the general decoder. `fetch_frame` encodes a response in pieces around its records. `schema` has Kafka's schemas
+//! as tables, and `testing` the random numbers of all tests.
 
 pub mod group_type;
 pub mod api;

@@ -16,7 +16,7 @@
 //! | `raft_types` | openraft's types for our ids and entries, and their encoding |
 //! | `quorum`, `state_machine`, `transport` | the three traits |
 //! | `settings`, `status`, `problem`, `member` | plain data |
-//! | `codec`, `limits`, `lock` | the encoding of files and messages; all limits; locks that ignore poisoning |
+//! | `codec`, `limits` | the encoding of files and messages; all limits |
 //!
 //! # Invariants
 //!
@@ -41,6 +41,7 @@
 //! | When do voters elect a leader before a timeout? | `voter/leader_watch.rs` and `engine/candidacy.rs` |
 //! | Which of Apache Kafka's logs does a quorum begin with? | `formation/take_over.rs` |
 //! | What keeps a copy of a voter's disk out of the quorum? | `voter/copies.rs` |
+//! | Who founds a quorum, and who joins it? | `formation/founding.rs` |
 
 mod codec;
 mod engine;

@@ -8,7 +8,7 @@
 //! [`Log`] is the log of one partition, [`LogReader`] reads it, [`LogManager`] manages all logs of a node, and
 //! [`LogDir`] is a data directory.
 //!
-//! The modules, the highest layer first. `tests/layers` checks that a module imports only from those below it.
+//! The modules, the highest layer first. Each imports only from those below it, which a test checks.
 //!
 //! | Module | Content |
 //! |---|---|
@@ -39,10 +39,49 @@
 //!
 //! # Compaction
 //!
-//! The broker's `housekeeping/cleaner.rs` runs the module `cleaner`. In it, `manager` lists the logs that are due by
+//! The housekeeping of `ottla-node` runs the module `cleaner`. In it, `manager` lists the logs that are due by
 //! their dirty ratio, `offset_map` collects the keys of a log's dirty part, `filter` decides which records of each
 //! batch to keep, `output` writes them to a new segment, and `swap` replaces the old segments. Only the swap locks the
 //! log, and not while it waits for the disk; readers continue to use the old files.
+//!
+//! # Start and stop
+//!
+//! `LogManager::find` lists the logs, reads their checkpoints and replays the journals, and `load` opens them in
+//! parallel: first those of the coordinators' topics, before the broker accepts requests. Every other partition is
+//! served as soon as its log is open, and topics that a Metadata request names go first
+//! (`log_dir/log_manager/load_order.rs`). A start reads only the end of each log. Its indexes are checked when they
+//! first decide something, and a producer's earlier batches are read when it retries one (`log/older_batches.rs`). At
+//! shutdown all logs are synced. From 32 logs on, that is one `syncfs` where the file system supports it
+//! (`log_dir/log_manager/close.rs`).
+//!
+//! # Backups
+//!
+//! `backup/staging.rs` links all files to a directory where retention and compaction cannot delete them, and then locks
+//! all logs at once for a moment to note where each one ends. `store` writes the backup. A restore swaps the content of
+//! data directories (`replace`), or reads the committed records of one topic (`committed`). If a backup or a repair
+//! needs a roll, retention, compaction and the remote tier still take the parts as one segment (`log/split.rs`).
+//!
+//! # Moves between data directories
+//!
+//! `log/log_copy.rs` copies a log to a future log while it is written and read (`log_dir/log_manager/future_log.rs`).
+//! The controller then records the new directory, and the log is locked while the last bytes are copied and the
+//! directories are renamed. A crash between any two steps leaves one log with all records, for Apache Kafka as well. If
+//! the old disk is lost in the meantime, what was copied becomes the log (`log_dir/log_manager/abandoned.rs`).
+//!
+//! # Locks
+//!
+//! The locks of a partition are taken in this order, which debug builds assert (`lock/order.rs`):
+//!
+//! | Rank | Guards | Held during I/O |
+//! |---|---|---|
+//! | `CatchUp` | how far a returning follower has come | yes |
+//! | `Role` | a change of the role, against a truncation | yes |
+//! | `Rewrite` | a segment that compaction or a repair writes anew | yes |
+//! | `Names` | the names of the log's files | yes |
+//! | `Flush` | a flush, from its plan to its result | yes |
+//! | `Log` | the log; readers do not need it | for an append, a roll or a truncation |
+//! | `Leader` | the ISR and the progress of the followers | no |
+//! | `Leaf` | waiting requests, transaction guards, known damage and other small state | no |
 //!
 //! # Where to look
 //!
@@ -55,6 +94,8 @@
 //! | Why is a transaction marker not counted as a record? | `segment/marker_index.rs` |
 //! | How does a start notice lost records? | `log_dir/log_manager/losses.rs` |
 //! | When is a gap a loss? | `log_dir/log_manager/segment_list.rs` |
+//! | When do copies of deleted records go? | `journal/erasure.rs` and `removed_files.rs` in `log_dir/log_manager` |
+//! | In which data directory is a partition? | `PartitionLog::dir_index` |
 
 pub mod backup;
 pub mod checkpoint;

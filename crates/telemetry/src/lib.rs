@@ -1,12 +1,23 @@
-//! What the broker tells its operators, and the limits on its memory, which are reported as metrics.
+//! What a node tells its operators: the log, events, metrics, health checks and the list of problems. `memory_limit` is
+//! here too, because its limits are reported as metrics. `ottla-web` serves all this over HTTP.
 //!
-//! The modules, the highest layer first:
+//! Names, types, labels and help texts of all metrics are in one table (`catalogue.rs`). Code refers to them by an
+//! enum, so a metric that is not in the table does not compile. Frequent events are counted in plain atomics, which are
+//! striped by thread if every Produce or Fetch changes them (`striped.rs`). States are collected at each scrape
+//! (`Collect`). No metric is sampled, drained or rendered between scrapes.
 //!
-//! | Module | Content |
+//! A scrape (`page.rs`) is rendered by `metrics-exporter-prometheus`. Quantiles (`histogram.rs`) are computed here,
+//! because the exporter buffers samples and needs upkeep between scrapes.
+//!
+//! # Where to look
+//!
+//! | Question | File |
 //! |---|---|
-//! | `memory_limit` | limits in bytes on what clients can make grow; the owner of a structure reserves before it allocates |
-//! | `telemetry` | logging, events, metrics, health checks, the list of problems and the HTTP listener |
-//! | `version` | build information |
+//! | Where do problems come from? | `Collect::find_problems` of each part of a node; `problem/kind.rs` has the kinds, and `problem/fact.rs` finds common causes |
+//! | Who sees which names in a problem? | `problem/audience.rs` |
+//! | When does an error persist? | `problem/streak.rs` |
+//! | Where are recent events kept? | `EventLog` in `events.rs`, in memory only, with copies on the other brokers |
+//! | What bounds a structure that clients can make grow? | `memory_limit.rs`; its owner reserves before it allocates |
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};

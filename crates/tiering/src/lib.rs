@@ -7,6 +7,11 @@
 //! caller wait for it. [`RemoteLogManager`] copies and deletes segments; the broker gives it its partitions and the topic
 //! through [`Host`]. Threads start when they are first needed.
 //!
+//! A tiered log has a local start offset above its log start offset. `metadata_log` reads `__remote_log_metadata` into
+//! the `catalog`, and `manager` visits each partition in turn to expire, delete and copy segments. `reader` answers
+//! with ranges of the files in `chunk_cache`, or starts downloads that wake the partition. The tests crash a simulated
+//! node at every step.
+//!
 //! # Where to look
 //!
 //! | Question | File |

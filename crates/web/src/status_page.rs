@@ -9,12 +9,12 @@
 //! | `/topics/NAME/records` | the records of a topic |
 //! | `/schemas/ID` | a schema among the versions of its subject |
 //! | `/events` | the recent events |
-//! | `/console/...` | the forms and lists of [`console`], if that is on |
+//! | `/console/...` | the forms and lists of `console`, if that is on |
 //!
-//! Every node shows the whole cluster. `reader` makes the report of one broker, `cluster` gets those of all through `peers`,
-//! `reports` merges them, `verdict` decides what is wrong, `routes` puts a page together, and the other modules turn data
-//! into HTML. The pages need no JavaScript; with it, `telemetry/http/status.js` updates them. `diagnosis` evaluates
-//! the groups in the background.
+//! Every node shows the whole cluster. `reader` makes the report of one broker, `cluster` gets those of all through
+//! `peers`, `reports` merges them, `verdict` decides what is wrong, `routes` puts a page together, and the other
+//! modules turn data into HTML. The pages need no JavaScript; with it, `listener/status.js` updates them.
+//! `ottla-diagnosis` evaluates the groups in the background.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
