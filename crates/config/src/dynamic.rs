@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
-use super::key::{Class, Key, UpdateMode};
+use super::key::{Class, Key, UpdateMode, did_you_mean};
 pub use super::quota::DYNAMIC_ONLY_KEYS;
 use super::topic::{INTERNAL_SEGMENT_BYTES, TopicConfig, topic_key};
 use super::value::Field;
@@ -378,16 +378,38 @@ fn synonym(key: &Key, name: &'static str, text: &str, source: ConfigSource) -> C
 /// `INVALID_REQUEST`. `cluster_default` is true if the value is for all brokers instead of one.
 pub fn validate_broker_value(name: &str, text: &str, cluster_default: bool) -> Result<(), String> {
     let key = super::key(name).ok_or_else(|| {
-        let near = super::load::did_you_mean(name)
-            .map_or(String::new(), |near| format!(" (did you mean {near}?)"));
+        let near = did_you_mean(name).map_or(String::new(), |near| format!(" (did you mean {near}?)"));
         format!("Unknown broker config name: {name}{near}")
     })?;
     check_update_mode(key, name, cluster_default)?;
     if let Class::Unsupported(hint) | Class::Unsafe(hint) = key.class {
         return Err(format!("{name} is not supported: {hint}"));
     }
-    super::healing::validate(name, text, cluster_default)?;
+    validate_healing(name, text, cluster_default)?;
     key.parse(text).map(drop).map_err(|error| error.to_string())
+}
+
+/// Refuses a value for self-healing that would not do what the operator expects.
+fn validate_healing(name: &str, text: &str, cluster_default: bool) -> Result<(), String> {
+    let dead_after = key_name!("ottla.heal.dead.broker.ms");
+    let cluster_wide = [
+        key_name!("ottla.demoted.brokers"),
+        key_name!("ottla.heal.paused"),
+        key_name!("ottla.heal.full.disk.percent"),
+        dead_after,
+    ];
+    if !cluster_default && cluster_wide.contains(&name) {
+        return Err(format!(
+            "{name} counts only for the whole cluster, so set it without naming a broker"
+        ));
+    }
+    if name == dead_after && matches!(text.trim().parse(), Ok(1..1000_i64)) {
+        return Err(format!(
+            "{name} is in milliseconds, and {} would let every restart move replicas",
+            text.trim()
+        ));
+    }
+    Ok(())
 }
 
 /// Why a stored value of a known broker config does not take effect; `None` if it does.

@@ -11,22 +11,6 @@ pub const PAUSED: &str = key_name!("ottla.heal.paused");
 const DEAD_AFTER: &str = key_name!("ottla.heal.dead.broker.ms");
 const FULL_AT: &str = key_name!("ottla.heal.full.disk.percent");
 
-/// Refuses a dynamic value that would not do what the operator expects.
-pub(super) fn validate(name: &str, text: &str, cluster_default: bool) -> Result<(), String> {
-    if !cluster_default && [DEMOTED_BROKERS, PAUSED, DEAD_AFTER, FULL_AT].contains(&name) {
-        return Err(format!(
-            "{name} counts only for the whole cluster, so set it without naming a broker"
-        ));
-    }
-    if name == DEAD_AFTER && matches!(text.trim().parse(), Ok(1..1000_i64)) {
-        return Err(format!(
-            "{name} is in milliseconds, and {} would let every restart move replicas",
-            text.trim()
-        ));
-    }
-    Ok(())
-}
-
 /// The ids in a value of [`DEMOTED_BROKERS`].
 pub fn demoted_brokers(list: Option<&str>) -> Vec<i32> {
     let entries = list.unwrap_or_default().split(',');

@@ -236,3 +236,15 @@ macro_rules! default_value {
 }
 
 pub(super) use {config_keys, default_value};
+
+/// The known key most similar to `name`, if any is similar enough.
+pub(crate) fn did_you_mean(name: &str) -> Option<&'static str> {
+    let similarity = |key: &&'static str| {
+        strsim::normalized_damerau_levenshtein(&name.to_ascii_lowercase(), key)
+    };
+    let nearest = super::KEYS
+        .iter()
+        .map(|key| key.name)
+        .max_by(|a, b| similarity(a).total_cmp(&similarity(b)))?;
+    (similarity(&nearest) >= 0.75).then_some(nearest)
+}

@@ -11,7 +11,7 @@ use ottla_text::properties;
 use super::bitnami;
 pub use super::input::Input;
 use super::input::Settings;
-use super::key::{Class, Key};
+use super::key::{Class, Key, did_you_mean};
 use super::named_listeners::NamedListeners;
 use super::providers::{self, Lookup, Providers};
 use super::quota::DYNAMIC_ONLY_KEYS;
@@ -24,7 +24,7 @@ use super::siblings::{CONTROLLER_LISTENER, SiblingSigns};
 use super::supplements::Supplements;
 use super::value::Value;
 use super::{
-    BrokerConfig, ConfigError, KEYS, Origin, Setting, SystemProperties, default_listeners,
+    BrokerConfig, ConfigError, Origin, Setting, SystemProperties, default_listeners,
     environment, host_aliases, key, memory_budget, mounts, pitfalls, protection, units, voter_list,
 };
 use crate::key_name;
@@ -591,18 +591,6 @@ fn evaluate_unknown(
 
 /// Prefixes of keys for plug-ins and Confluent Server, which are not known here.
 const PLUGIN_PREFIXES: [&str; 3] = ["confluent.", "rsm.config.", "rlmm.config."];
-
-/// The known key most similar to `name`, if any is similar enough.
-pub fn did_you_mean(name: &str) -> Option<&'static str> {
-    let similarity = |key: &&'static str| {
-        strsim::normalized_damerau_levenshtein(&name.to_ascii_lowercase(), key)
-    };
-    let nearest = KEYS
-        .iter()
-        .map(|key| key.name)
-        .max_by(|a, b| similarity(a).total_cmp(&similarity(b)))?;
-    (similarity(&nearest) >= 0.75).then_some(nearest)
-}
 
 #[cfg(test)]
 mod tests;

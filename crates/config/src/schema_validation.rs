@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use ottla_schema::SubjectStrategy;
 
 use super::key::config_keys;
-use super::topic::is_true;
+use super::value::is_true;
 
 const STRATEGIES: &[&str] = &[
     "TopicNameStrategy",

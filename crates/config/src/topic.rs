@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use super::key::{InvalidValue, Key, config_keys};
-use super::value::{ConfigType, Field, Value};
+use super::value::{ConfigType, Field, Value, is_true};
 use crate::key_name;
 
 config_keys! {
@@ -200,13 +200,6 @@ pub fn is_grace_mode(name: &str, text: &str) -> bool {
 /// Whether a topic with these configs of its own has records in a remote tier.
 pub fn is_tiered(configs: &BTreeMap<String, String>) -> bool {
     is_true(configs, REMOTE_STORAGE_ENABLE)
-}
-
-pub(super) fn is_true(configs: &BTreeMap<String, String>, name: &str) -> bool {
-    let value = configs
-        .get(name)
-        .map(|text| Value::parse_type(ConfigType::Boolean, text));
-    value == Some(Ok(Value::Boolean(true)))
 }
 
 /// Validates the combination of ottla.delivery.delay.ms with other configs.

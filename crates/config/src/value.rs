@@ -1,5 +1,6 @@
 //! Typed config values: parsing, as in `ConfigDef.parseType`, and formatting.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use super::double;
@@ -196,6 +197,14 @@ pub(super) fn from_default<T: Field>(default: Option<&'static str>) -> T {
     });
     T::from_value(value.as_ref())
         .expect("invariant: the table's defaults have the type of their field")
+}
+
+/// Whether the config `name` is set to true.
+pub(super) fn is_true(configs: &BTreeMap<String, String>, name: &str) -> bool {
+    let value = configs
+        .get(name)
+        .map(|text| Value::parse_type(ConfigType::Boolean, text));
+    value == Some(Ok(Value::Boolean(true)))
 }
 
 #[cfg(test)]

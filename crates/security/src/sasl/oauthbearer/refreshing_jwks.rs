@@ -16,15 +16,18 @@ use rustls::ClientConfig;
 use rustls::crypto::aws_lc_rs;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
+use ottla_config::input::read_file;
 use ottla_config::sasl::strimzi::{ProviderConfig, ProviderLogin, SignatureConfig};
 use ottla_config::{JwksConfig, JwksUrl, StoreConfig};
+use ottla_runtime::computation::spawn;
 use ottla_storage::lock::lock;
 use ottla_telemetry::problem::{Kind, Problem, Subject};
 
+use super::authorization::Authorization;
 use super::jwk_set::JwkSet;
-use super::strimzi;
 use crate::http_get;
 use crate::http_get::{HttpError, Proxies};
+use crate::sasl::token_file;
 use crate::tls::{StoreError, server_verifier, truststore};
 
 /// Interval between checks for a changed file.
@@ -313,7 +316,7 @@ impl RefreshingJwks {
         let Some(login) = &self.policy.login else {
             return Ok(http_get::get(url, tls, proxies).await?);
         };
-        let authorization = strimzi::authorization(login).await?;
+        let authorization = authorization(login).await?;
         match authorization.send(url, None, tls, proxies).await? {
             (StatusCode::OK, body) => Ok(body),
             (status, _) => Err(HttpError::Status(status).into()),
@@ -341,4 +344,26 @@ pub(super) fn client_config(
         .with_custom_certificate_verifier(verifier.ok_or(JwksError::NoTrust)?)
         .with_no_client_auth();
     Ok(Arc::new(config))
+}
+
+/// The header with which the broker logs in at the provider.
+pub(super) async fn authorization(
+    login: &ProviderLogin,
+) -> Result<Authorization, JwksError> {
+    Ok(match login {
+        ProviderLogin::Secret { id, secret } => Authorization::basic(id, secret.reveal(), true),
+        ProviderLogin::Token(token) => Authorization::bearer(token.reveal()),
+        ProviderLogin::TokenFile(path) => {
+            Authorization::bearer(&token_in_file(path.clone()).await?)
+        }
+    })
+}
+
+/// It is read for each request, because another program renews it.
+async fn token_in_file(path: PathBuf) -> Result<String, JwksError> {
+    let file = path.clone();
+    let read = spawn::blocking(move || read_file(&file)).await;
+    let read = read.unwrap_or_else(|error| Err(std::io::Error::other(error)));
+    let token = read.and_then(|bytes| token_file::token_in(&bytes).map_err(std::io::Error::other));
+    token.map_err(|error| JwksError::Read { path, error })
 }

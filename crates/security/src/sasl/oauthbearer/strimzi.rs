@@ -20,7 +20,6 @@ use crate::sasl::{Authenticated, AuthenticationError, LoginError};
 use claims::ClaimRules;
 pub use error::StrimziError;
 use provider::Provider;
-pub(super) use provider::authorization;
 
 mod claim_filter;
 mod claims;

@@ -1,7 +1,6 @@
 //! The requests to an identity provider that a login needs. Whoever reaches the listener can cause them, so their number and
 //! their time are limited.
 
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -11,7 +10,6 @@ use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_runtime::computation::spawn;
 use ottla_config::Password;
 use ottla_config::input::read_file;
 use ottla_config::sasl::strimzi::{ProviderConfig, ProviderLogin, TokenEndpoint};
@@ -24,8 +22,7 @@ use crate::http_get;
 use crate::http_get::{HttpError, Proxies};
 use crate::sasl::oauthbearer::authorization::Authorization;
 use crate::sasl::oauthbearer::client_credentials::token_in;
-use crate::sasl::oauthbearer::refreshing_jwks::{JwksError, client_config};
-use crate::sasl::token_file;
+use crate::sasl::oauthbearer::refreshing_jwks::{JwksError, authorization, client_config};
 
 /// The logins with one mechanism of a listener that can ask at the same time. Further ones wait within their time.
 const MAX_REQUESTS: usize = 32;
@@ -195,28 +192,6 @@ impl Provider {
             answer => answer.map_err(|error| failed(endpoint, error)),
         }
     }
-}
-
-/// The header with which the broker logs in at the provider.
-pub(in crate::sasl::oauthbearer) async fn authorization(
-    login: &ProviderLogin,
-) -> Result<Authorization, JwksError> {
-    Ok(match login {
-        ProviderLogin::Secret { id, secret } => Authorization::basic(id, secret.reveal(), true),
-        ProviderLogin::Token(token) => Authorization::bearer(token.reveal()),
-        ProviderLogin::TokenFile(path) => {
-            Authorization::bearer(&token_in_file(path.clone()).await?)
-        }
-    })
-}
-
-/// It is read for each request, because another program renews it.
-async fn token_in_file(path: PathBuf) -> Result<String, JwksError> {
-    let file = path.clone();
-    let read = spawn::blocking(move || read_file(&file)).await;
-    let read = read.unwrap_or_else(|error| Err(std::io::Error::other(error)));
-    let token = read.and_then(|bytes| token_file::token_in(&bytes).map_err(std::io::Error::other));
-    token.map_err(|error| JwksError::Read { path, error })
 }
 
 /// Whether the provider itself has answered, so that another attempt would get the same answer.
