@@ -33,9 +33,12 @@ pub(crate) fn upward_imports(root: &Path, layers: &[&[&str]]) -> BTreeSet<String
 pub(crate) fn sources(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).expect("a readable directory");
     let paths = entries.map(|entry| entry.expect("a readable entry").path());
-    let files = paths.flat_map(|path| match path.is_dir() {
-        true => sources(&path),
-        false => vec![path],
+    let files = paths.flat_map(|path| {
+        if path.is_dir() {
+            sources(&path)
+        } else {
+            vec![path]
+        }
     });
     files
         .filter(|path| path.extension().is_some_and(|end| end == "rs"))
