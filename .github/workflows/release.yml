@@ -221,7 +221,7 @@ jobs:
       matrix:
         registry: [crates, python, node, java]
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 300
     permissions:
       contents: read
       # For npm's trusted publishing.

@@ -186,18 +186,18 @@ def a_change_selects_what_it_can_break(_context: Context) -> None:
     """Pages, tests, features with long suites, code that all requests pass, and a suite that another one imports from."""
     for paths, expected in (("", ""), ("CHANGELOG.md", "documentation"), ("docs/limits.md docs/backup.md", "tests backup service-unit documentation"),
                             ("crates/storage/src/backup/tests.rs tests/src/lib.rs", "clippy tests"),
-                            ("crates/security/src/security/sasl/gssapi/keytab.rs", "clippy tests active-directory group-denials kerberos"),
-                            ("crates/metadata/src/metadata/healing.rs", "clippy tests balancing full-disks healing sequences rebalance"),
-                            ("crates/broker/src/network/connection.rs", "clippy tests gate"),
+                            ("crates/security/src/sasl/gssapi/keytab.rs", "clippy tests active-directory group-denials kerberos"),
+                            ("crates/controller/src/healing.rs", "clippy tests balancing full-disks healing sequences rebalance"),
+                            ("crates/network/src/connection.rs", "clippy tests gate"),
                             ("deploy/python/ottla/__init__.py", "scripts in-tests in-tests-long"), ("docs/helm.md", "helm documentation"),
                             ("compat-tests/broker/torture/suite.py", "scripts torture")):
         found = changes.touched(paths.split())
         assert sorted(found) == sorted(expected.split()), f"{paths}: {found}"
     for path, expected in (("compat-tests/clients/logins/kerberos.py", "kerberos"), ("compat-tests/documentation/page.py", "migration"),
-                           ("crates/broker/src/server/hand_over/take_over.rs", "migration"), ("crates/cli/src/cli/config/move_in.rs", "migration"),
-                           ("crates/storage/src/log/shared_flush.rs", "power-cuts"), ("crates/cli/src/cli/log/repair.rs", "power-cuts"),
-                           ("crates/broker/src/handlers/share_fetch.rs", "share-groups"), ("crates/cli/src/cli/stand_in/acls.rs", "drop-in-tools"),
-                           ("crates/cli/src/cli/quorum.rs", "quorum"), ("crates/quorum/src/lib.rs", "sequences")):
+                           ("crates/broker/src/server/hand_over/take_over.rs", "migration"), ("crates/cli/src/config/move_in.rs", "migration"),
+                           ("crates/storage/src/log/shared_flush.rs", "power-cuts"), ("crates/cli/src/log/repair.rs", "power-cuts"),
+                           ("crates/handlers/src/share_fetch.rs", "share-groups"), ("crates/cli/src/stand_in/acls.rs", "drop-in-tools"),
+                           ("crates/cli/src/quorum.rs", "quorum"), ("crates/quorum/src/lib.rs", "sequences")):
         assert expected in changes.touched([path]), path
 
 

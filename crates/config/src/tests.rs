@@ -193,8 +193,9 @@ fn source_code() -> String {
         {
             let is_table = path
                 .parent()
-                .is_some_and(|parent| parent.ends_with("config"))
+                .is_some_and(|parent| parent.ends_with("config/src") || parent.ends_with("config"))
                 && ![
+                    "lib.rs",
                     "cluster.rs",
                     "listener.rs",
                     "oauthbearer.rs",

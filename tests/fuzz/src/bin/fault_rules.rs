@@ -13,13 +13,13 @@ use rule::{Action, Rule};
 use rules::Rules;
 use serde_json::{Value, json};
 
-#[path = "../../../../crates/broker/src/faults/candidate.rs"]
+#[path = "../../../../crates/node/src/faults/candidate.rs"]
 mod candidate;
-#[path = "../../../../crates/broker/src/faults/named.rs"]
+#[path = "../../../../crates/node/src/faults/named.rs"]
 mod named;
-#[path = "../../../../crates/broker/src/faults/rule.rs"]
+#[path = "../../../../crates/node/src/faults/rule.rs"]
 mod rule;
-#[path = "../../../../crates/broker/src/faults/rules.rs"]
+#[path = "../../../../crates/node/src/faults/rules.rs"]
 mod rules;
 
 fn fill_corpus() {

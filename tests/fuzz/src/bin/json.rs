@@ -6,7 +6,7 @@ use ottla_fuzz::add_to_corpus;
 use serde_json::Value;
 
 #[allow(dead_code)]
-#[path = "../../../../crates/cli/src/cli/json.rs"]
+#[path = "../../../../crates/cli/src/json.rs"]
 mod json;
 
 fn documents(bytes: &[u8], size: usize) -> Vec<(u64, Vec<u8>)> {
