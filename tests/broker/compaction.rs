@@ -29,7 +29,7 @@ const CONFIGS: &[(&str, &str)] = &[
     ("min.cleanable.dirty.ratio", "0.01"),
 ];
 /// Maximum time that a test waits for the cleaner.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Values by key.
 type Table = BTreeMap<String, String>;
@@ -107,7 +107,7 @@ async fn noted_up_to(data_dir: &Path, topic: &str, offset: i64) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    let waited = tokio::time::timeout(PATIENCE, wait).await;
+    let waited = tokio::time::timeout(TIMEOUT, wait).await;
     assert!(
         waited.is_ok(),
         "the cleaner offset is {}, not {offset}",

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use ottla_protocol::declared::ottla_usage::OttlaUsageRequest;
 use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_security::tls::TrialCertificates;
-use ottla_protocol::declared::ottla_usage::OttlaUsageRequest;
 use ottla_tests::client::Client;
 use ottla_tests::{TestBroker, records};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -5,12 +5,12 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ottla_config::BrokerConfig;
 use ottla_broker::server::{NewCluster, format_data_dirs};
+use ottla_config::BrokerConfig;
 use ottla_protocol::ids::Timestamp;
 use ottla_storage::OsFs;
-use ottla_tests::{TestBroker, records};
 use ottla_tests::client::Client;
+use ottla_tests::{TestBroker, records};
 use tempfile::TempDir;
 
 /// A broker with two data directories.

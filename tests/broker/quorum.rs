@@ -12,7 +12,7 @@ mod disaster_recovery;
 mod events;
 mod healing;
 mod late_replicas;
-mod moving_in;
+mod migration;
 mod read_ahead;
 mod resizing;
 mod share_state;

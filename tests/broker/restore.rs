@@ -33,7 +33,7 @@ struct Backup {
 }
 
 impl Backup {
-    async fn of(broker: &TestBroker) -> Self {
+    async fn from_broker(broker: &TestBroker) -> Self {
         let dir = TempDir::new().expect("a directory");
         let mut command = Command::new(env!("CARGO_BIN_EXE_ottla-under-test"));
         let data = format!("log.dirs={}", broker.data_dir().display());
@@ -99,7 +99,7 @@ fn leader_epoch(broker: &TestBroker, partition: i32) -> i32 {
 #[tokio::test]
 async fn a_producer_continues_in_a_partition_that_is_empty_in_the_backup() {
     let mut broker = start().await;
-    let backup = Backup::of(&broker).await;
+    let backup = Backup::from_broker(&broker).await;
     let mut client = broker.client().await;
     let id = producer_id(&mut client).await;
     let batch = |sequence| records::idempotent(id, 0, sequence, &["x"]);
@@ -116,7 +116,7 @@ async fn producer_ids_and_leader_epochs_are_never_used_again() {
     let old = producer_id(&mut client).await;
     let batch = |id, sequence| records::idempotent(id, 0, sequence, &["x"]);
     assert_eq!(client.produce("t", 0, batch(old, 0)).await.error_code, 0);
-    let backup = Backup::of(&broker).await;
+    let backup = Backup::from_broker(&broker).await;
     let mut ids = vec![old];
     for is_of_first_release in [false, true] {
         if is_of_first_release {
@@ -173,7 +173,7 @@ async fn no_transactional_producer_outlives_a_restore() {
             old.push(producer);
         }
     }
-    let backup = Backup::of(&broker).await;
+    let backup = Backup::from_broker(&broker).await;
     // Successors fence them.
     for at in 0..old.len() {
         let successor = begin(&broker, &old[at].id, old[at].version).await;
@@ -322,7 +322,7 @@ async fn members_of_all_kinds_of_groups_join_again_and_commit_nothing_from_befor
     assert_eq!(classic.commit(0, 2).await, 0);
     let mut client = broker.client().await;
     let mut members = join_all_kinds(&mut client, "before").await;
-    let backup = Backup::of(&broker).await;
+    let backup = Backup::from_broker(&broker).await;
     members.extend(join_all_kinds(&mut client, "after").await);
 
     backup.restore(&mut broker).await;

@@ -24,14 +24,14 @@ use tokio::time::Instant;
 const OUT_OF_RANGE: i16 = 1;
 const FENCED_LEADER_EPOCH: i16 = 74;
 const HOUR_MS: i64 = 3_600_000;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const EARLIEST: i64 = -2;
 /// The interval of retention checks.
 const CHECKS: (&str, &str) = ("log.retention.check.interval.ms", "5");
 
 /// Waits until the log start offset is `expected`. Fails if it is higher.
 async fn wait_for_start(client: &mut Client, topic: &str, expected: i64) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let found = client.list_offset(topic, 0, EARLIEST).await;
         assert_eq!(found.error_code, 0);
@@ -182,7 +182,7 @@ async fn strict_retention_by_size_deletes_single_batches() {
         set_config(&mut client, "t", "retention.bytes", &batches.to_string()).await;
         wait_for_start(&mut client, "t", 10 - kept).await;
     }
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while size_on_disk(&mut client, "t").await > 0 {
         pause_before(deadline, "the segments are not deleted").await;
     }

@@ -4,11 +4,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::server::{NewCluster, format_data_dirs};
 use ottla_config::BrokerConfig;
 use ottla_metadata::record::MetadataVersion;
-use ottla_broker::server::{NewCluster, format_data_dirs};
 use ottla_protocol::declared::streams_group_describe::StreamsGroupDescribeRequest;
-use ottla_protocol::declared::streams_group_heartbeat::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Subtopology, TaskIds, TopicInfo, Topology};
+use ottla_protocol::declared::streams_group_heartbeat::{
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Subtopology, TaskIds, TopicInfo,
+    Topology,
+};
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::update_features_request::FeatureUpdateKey;

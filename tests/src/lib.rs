@@ -12,17 +12,17 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_runtime::clock::SystemClock;
+use ottla_broker::server::RunningBroker;
 use ottla_config::BrokerConfig;
 use ottla_metadata::image::MetadataImage;
-use ottla_broker::server::RunningBroker;
-use ottla_runtime::shutdown::Shutdown;
-use ottla_telemetry::Telemetry;
-use ottla_telemetry::problem::{Problem, Purpose};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::AlterClientQuotasRequest;
 use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use ottla_runtime::clock::SystemClock;
+use ottla_runtime::shutdown::Shutdown;
 use ottla_storage::{Fs, OsFs};
+use ottla_telemetry::Telemetry;
+use ottla_telemetry::problem::{Problem, Purpose};
 use tempfile::TempDir;
 
 use crate::client::Client;
@@ -223,7 +223,8 @@ impl TestBroker {
         let (config, clock) = (Arc::new(config), Arc::new(SystemClock));
         let telemetry = Arc::new(Telemetry::new(&config, clock.clone()));
         let (fs, shutdown) = (Arc::clone(&self.fs), self.shutdown.clone());
-        let started = RunningBroker::start_on(fs, config, telemetry, Arc::default(), clock, shutdown).await;
+        let started =
+            RunningBroker::start_on(fs, config, telemetry, Arc::default(), clock, shutdown).await;
         self.running = Some(started.expect("the broker starts"));
     }
 }

@@ -194,9 +194,9 @@ def a_change_selects_what_it_can_break(_context: Context) -> None:
         found = changes.touched(paths.split())
         assert sorted(found) == sorted(expected.split()), f"{paths}: {found}"
     for path, expected in (("compat-tests/clients/logins/kerberos.py", "kerberos"), ("compat-tests/documentation/page.py", "migration"),
-                           ("crates/broker/src/server/hand_over/take_over.rs", "migration"), ("crates/cli/src/config/move_in.rs", "migration"),
+                           ("crates/broker/src/server/controller_migration/take_over.rs", "migration"), ("crates/cli/src/config/migrate.rs", "migration"),
                            ("crates/storage/src/log/shared_flush.rs", "power-cuts"), ("crates/cli/src/log/repair.rs", "power-cuts"),
-                           ("crates/handlers/src/share_fetch.rs", "share-groups"), ("crates/cli/src/stand_in/acls.rs", "drop-in-tools"),
+                           ("crates/handlers/src/share_fetch.rs", "share-groups"), ("crates/cli/src/shim/acls.rs", "drop-in-tools"),
                            ("crates/cli/src/quorum.rs", "quorum"), ("crates/quorum/src/lib.rs", "sequences")):
         assert expected in changes.touched([path]), path
 

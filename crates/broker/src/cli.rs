@@ -9,16 +9,16 @@ use ottla_cli::exit::fail;
 use ottla_cli::node_command::{NewPassword, NodeCommand};
 use ottla_storage::fs::{Fs, OsFs};
 
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_config::BrokerConfig;
 use crate::server::add_user_to_stopped;
+use ottla_config::BrokerConfig;
+use ottla_runtime::clock::{Clock, SystemClock};
 
-pub mod log_dump;
+mod controller_migration;
 mod dry_run;
 mod ephemeral;
 mod format;
-mod hand_over;
 mod local_cluster;
+pub mod log_dump;
 mod quorum;
 mod serve;
 
@@ -36,15 +36,17 @@ fn run_on_node(command: NodeCommand) -> Exit {
             local_cluster::run(&args)
         }
         NodeCommand::Serve(args) => match serve::run(&args) {
-            Exit::Config if !args.ephemeral => hand_over::missing_voters(&args.config)
+            Exit::Config if !args.ephemeral => controller_migration::missing_voters(&args.config)
                 .map_or(Exit::Config, |advice| fail(Exit::Config, &advice)),
             exit => exit,
         },
-        NodeCommand::DumpLog(args) => ottla_cli::log::exit_of(log_dump::run(&args.paths, args.print_data_log, args.json)),
+        NodeCommand::DumpLog(args) => {
+            ottla_cli::log::exit_of(log_dump::run(&args.paths, args.print_data_log, args.json))
+        }
         NodeCommand::Format(args) => format::run(args),
-        NodeCommand::ExportMetadata(args) => hand_over::export(&args),
-        NodeCommand::ImportMetadata(args) => hand_over::import(&args),
-        NodeCommand::MakeStandalone(config) => hand_over::standalone(&config),
+        NodeCommand::ExportMetadata(args) => controller_migration::export(&args),
+        NodeCommand::ImportMetadata(args) => controller_migration::import(&args),
+        NodeCommand::MakeStandalone(config) => controller_migration::standalone(&config),
         NodeCommand::LeaveQuorum(config) => quorum::leave(&config),
         NodeCommand::RecoverQuorum {
             config,

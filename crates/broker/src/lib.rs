@@ -24,8 +24,8 @@
 //! |---|---|
 //! | Which controller does a broker use? | `server/metadata_source.rs` chooses between the cluster's and the embedded one |
 //! | Who formats the directories of a new quorum? | `server/formation.rs`; `server/last_cluster.rs` refuses a directory that has lost its cluster |
-//! | How does a single node become part of a cluster, and the other way round? | `server/hand_over.rs` |
-//! | How does the controller migration from Apache Kafka work, and its rollback? | `take_over.rs` and `hand_back.rs` in `server/hand_over`; `kafka_files.rs` beside them makes each step repeatable, and `stale_raft_files.rs` recognizes a rollback without `ottla metadata rollback` |
+//! | How does a single node become part of a cluster, and the other way round? | `server/controller_migration.rs` |
+//! | How does the controller migration from Apache Kafka work, and its rollback? | `take_over.rs` and `rollback.rs` in `server/controller_migration`; `kafka_files.rs` beside them makes each step repeatable, and `stale_raft_files.rs` recognizes a rollback without `ottla metadata rollback` |
 //! | Will a node start on Kafka's directories? | `server/dry_run.rs` runs the startup on a copy, for `config check --migrate` |
 //! | Who notices that a disk hangs or is slow? | `server/disk_watch.rs` times it; `disk_health.rs` in `ottla-partition` decides |
 //! | When may Kubernetes stop the next node? | `server/catch_up.rs` |
@@ -37,16 +37,3 @@ pub mod cli;
 mod preflight;
 pub mod server;
 mod supervisor;
-
-
-
-
-
-
-
-
-
-
-
-
-

@@ -8,10 +8,10 @@ use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use ottla_config::{key_name, BrokerConfig, Origin};
+use ottla_config::{BrokerConfig, Origin, key_name};
 use ottla_storage::log_dir::LOCK_FILE;
-use ottla_storage::{meta_properties, platform};
 use ottla_storage::platform::FileSystem as Kind;
+use ottla_storage::{meta_properties, platform};
 use ottla_tiering::settings::Location;
 use rustix::fs::{Access, StatVfsMountFlags, access, statvfs};
 use rustix::process::{getegid, geteuid};

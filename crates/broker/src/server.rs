@@ -1,29 +1,29 @@
 //! Starts a broker part by part and stops it in reverse order.
 
-use std::{fmt, io};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
-use ottla_storage::fs::{Fs, OsFs};
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
-use ottla_node::broker::Broker;
 use ottla_client::ClientConfig;
-use ottla_node::client_usage::ClientUsage;
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_replication::cluster::{JoinError, Membership};
-use ottla_runtime::computation::spawn;
 use ottla_config::{BrokerConfig, SecurityProtocol};
-use ottla_node::housekeeping;
 use ottla_metadata::controller_client::ControllerClient;
 use ottla_metadata::service::MetadataService;
-use ottla_web::schema_registry;
-use ottla_web::schema_registry::BoundRegistry;
-use ottla_security::tls::SslContexts;
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::ClientUsage;
+use ottla_node::housekeeping;
+use ottla_replication::cluster::{JoinError, Membership};
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::Shutdown;
+use ottla_security::tls::SslContexts;
+use ottla_storage::fs::{Fs, OsFs};
 use ottla_telemetry::{BrokerState, Telemetry};
 use ottla_web::listener::Site;
+use ottla_web::schema_registry;
+use ottla_web::schema_registry::BoundRegistry;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
 use listeners::{BoundAddress, BoundListeners, bind_listeners, bound_addresses, explaining_wait};
 use opening::Opening;
@@ -31,10 +31,10 @@ use startup::Recovered;
 use startup_topics::StartupTopics;
 use voter::RunningVoter;
 
-mod web_host;
 mod acl_authorizer;
 mod backup;
 mod catch_up;
+mod controller_migration;
 mod data_dirs;
 mod directory_states;
 mod disk_watch;
@@ -44,7 +44,6 @@ mod embedded_controller;
 mod exposure;
 mod formation;
 mod group_samples;
-mod hand_over;
 mod ignored_configs;
 mod last_cluster;
 mod limit_samples;
@@ -62,17 +61,18 @@ mod startup_topics;
 mod stopped_user;
 mod voter;
 mod warnings;
+mod web_host;
 
+pub(crate) use controller_migration::take_over::voter_list;
+pub use controller_migration::{
+    CONTROLLER_PROPERTIES, ControllerMigrationError, MigrationSummary, NewController,
+    export_metadata, make_standalone,
+};
+pub(crate) use controller_migration::{
+    RollbackSummary, Survivor, import_metadata, leave_quorum, recover_quorum, roll_back,
+};
 pub use data_dirs::{DataDirError, NewCluster, format_data_dirs};
 pub(crate) use dry_run::dry_run;
-pub(crate) use hand_over::take_over::voter_list;
-pub use hand_over::{
-    CONTROLLER_PROPERTIES, HandOverError, HandedOver, NewController, export_metadata,
-    make_standalone,
-};
-pub(crate) use hand_over::{
-    HandedBack, Survivor, hand_back, import_metadata, leave_quorum, recover_quorum,
-};
 pub use start_error::StartError;
 pub(crate) use stopped_user::add_user_to_stopped;
 
@@ -124,7 +124,15 @@ impl RunningBroker {
     pub async fn start(config: BrokerConfig) -> Result<Self, StartError> {
         let (config, clock) = (Arc::new(config), Arc::new(SystemClock));
         let telemetry = Arc::new(Telemetry::new(&config, clock.clone()));
-        Self::start_on(Arc::new(OsFs), config, telemetry, Arc::default(), clock, Shutdown::new()).await
+        Self::start_on(
+            Arc::new(OsFs),
+            config,
+            telemetry,
+            Arc::default(),
+            clock,
+            Shutdown::new(),
+        )
+        .await
     }
 
     /// Start a broker on the file system `fs`. It stops when `shutdown` is requested; call [`Self::stop`] then.
@@ -192,8 +200,8 @@ impl RunningBroker {
 
     /// What this broker adds to an HTTP listener.
     pub fn site(&self) -> &Arc<Site> {
-&self.site
-}
+        &self.site
+    }
 
     fn without_broker(
         opening: &Opening<'_>,
@@ -268,7 +276,12 @@ impl RunningBroker {
             &addresses,
             schemas,
         );
-        pages.mount(&broker, other_brokers.clone(), &network.signing_keys, opening.site);
+        pages.mount(
+            &broker,
+            other_brokers.clone(),
+            &network.signing_keys,
+            opening.site,
+        );
         certificates.watch(&broker.shutdown);
         network.signing_keys.watch(&broker.shutdown).await;
         warnings::register(&broker);
@@ -506,7 +519,7 @@ fn load(
                     let partitions = partitions.upgrade();
                     partitions.map_or_else(Vec::new, |it| it.leaderless_logs())
                 }));
-                let directories = directory_states::of(&broker);
+                let directories = directory_states::directory_reader(&broker);
                 tokio::select! {
                     () = membership.unfence(directories) => {}
                     () = broker.shutdown.requested() => {}

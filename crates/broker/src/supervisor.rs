@@ -8,9 +8,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-use tokio::task::JoinHandle;
 use ottla_runtime::computation::spawn;
 use ottla_runtime::platform;
+use tokio::task::JoinHandle;
 
 /// Interval at which a long start or shutdown extends the supervisor's timeout, each time to three intervals from then.
 const EXTEND_INTERVAL: Duration = Duration::from_secs(20);

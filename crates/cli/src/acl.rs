@@ -1,14 +1,14 @@
 //! `ottla acl`: lists, adds and removes access control lists.
 
 use clap::{Args, Subcommand};
+use ottla_client::{Client, ClientError, check};
+use ottla_config::sasl::external_logins::GROUPS_CLAIM;
+use ottla_metadata::image::acls::{GROUP_PREFIX, WILDCARD};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_acls_request::AclCreation;
 use ottla_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use ottla_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
-use ottla_client::{Client, ClientError, check};
 use ottla_runtime::computation::in_order::InOrder;
-use ottla_config::sasl::external_logins::GROUPS_CLAIM;
-use ottla_metadata::image::acls::{GROUP_PREFIX, WILDCARD};
 use ottla_security::authorizer::{ResourceType, operation_name};
 
 use super::connect;
@@ -281,14 +281,17 @@ async fn list(client: &Client, rule: &RuleArgs, json: bool) -> Result<Exit, Comm
         found.extend(describe(client, &request).await?);
     }
     let denials = found.iter().filter(|acl| acl.permission_type == DENY);
-    for pitfall in denials.flat_map(pitfalls::of).distinct() {
+    for pitfall in denials.flat_map(pitfalls::acl_warnings).distinct() {
         eprintln!("ottla: warning: a deny ACL has no effect: {pitfall}");
     }
     print(found, json)
 }
 
 /// All ACLs for one type of resource, or for [`ANY`].
-pub(super) async fn of_type(client: &Client, kind: i8) -> Result<Vec<AclCreation>, ClientError> {
+pub(super) async fn acls_of_type(
+    client: &Client,
+    kind: i8,
+) -> Result<Vec<AclCreation>, ClientError> {
     let request = DescribeAclsRequest::default()
         .with_resource_type_filter(kind)
         .with_resource_name_filter(None)
@@ -340,7 +343,7 @@ fn creations(rule: &RuleArgs, deny: bool, force: bool) -> Result<Vec<AclCreation
             .with_operation(filter.operation)
             .with_permission_type(filter.permission_type)
     }));
-    let pitfalls = pitfalls::of_command(&acls);
+    let pitfalls = pitfalls::command_warnings(&acls);
     if deny && !force && !pitfalls.is_empty() {
         return Err(CommandError::Config(format!(
             "{}. No ACL was added; if this is what you mean, use `ottla acl add --deny --force`",

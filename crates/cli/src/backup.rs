@@ -8,15 +8,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
+use ottla_controller::voter::voter_state::VoterState;
+use ottla_metadata::format::METADATA_DIR;
+use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_storage::backup::{Destination, DestinationError, Image, SocketPath, Stored, stopped};
 use ottla_storage::log_dir::in_use;
 use ottla_storage::{Fs, LogDir, LogDirError, OsFs};
+use ottla_telemetry::log::rfc3339;
 use ottla_text::size;
 use serde_json::{Value, json};
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_metadata::format::METADATA_DIR;
-use ottla_controller::voter::voter_state::VoterState;
-use ottla_telemetry::log::rfc3339;
 
 use super::bucket::{Bucket, STAGING, check_is_mounted};
 use super::exit::{Exit, fail};
@@ -94,7 +94,7 @@ pub(super) fn run(args: &BackupArgs) -> Exit {
 }
 
 fn back_up(args: &BackupArgs, to: &Path) -> Result<String, Failure> {
-    let loaded = load::of_running_node(&args.config);
+    let loaded = load::running_node_config(&args.config);
     let config = loaded.and_then(|loaded| loaded.config.map_err(|error| error.to_string()));
     let config = config.map_err(|error| (Exit::Config, error))?;
     let dirs = config.log_dirs();
@@ -197,7 +197,7 @@ impl Source {
     fn open(fs: &Arc<dyn Fs>, dirs: &[PathBuf], metadata_dir: &Path) -> Result<Self, Failure> {
         let io = |error: io::Error| (Exit::Io, error.to_string());
         if let Some(holder) = in_use(&dirs[0]).map_err(io)? {
-            return Self::of_running(&dirs[0], &holder);
+            return Self::from_running_node(&dirs[0], &holder);
         }
         let open = |dir: &PathBuf| match LogDir::open(Arc::clone(fs), dir) {
             Err(error @ LogDirError::Locked { .. }) => Err((Exit::Locked, error.to_string())),
@@ -227,7 +227,7 @@ impl Source {
         })
     }
 
-    fn of_running(dir: &Path, holder: &str) -> Result<Self, Failure> {
+    fn from_running_node(dir: &Path, holder: &str) -> Result<Self, Failure> {
         let connected = SocketPath::in_dir(dir).and_then(UnixStream::connect);
         let broker = connected.map_err(|error| {
             let what = format!("{holder}, which accepts no backups now: {error}");

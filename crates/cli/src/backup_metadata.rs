@@ -1,13 +1,13 @@
 //! The cluster metadata in a backup.
 
+use ottla_client::topic_partition;
+use ottla_config::topic_name::CLUSTER_METADATA;
+use ottla_controller::offline;
+use ottla_metadata::image::MetadataImage;
 use ottla_storage::OsFs;
 use ottla_storage::backup::Backup;
 use ottla_storage::inspect::verify::dir::opening_of;
 use ottla_storage::inspect::verify::verify_log;
-use ottla_client::topic_partition;
-use ottla_metadata::image::MetadataImage;
-use ottla_controller::offline;
-use ottla_config::topic_name::CLUSTER_METADATA;
 
 pub(super) fn metadata(backup: &Backup) -> std::io::Result<MetadataImage> {
     let dir = backup.metadata_log(&OsFs)?;

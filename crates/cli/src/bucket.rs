@@ -4,7 +4,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_config::{key_name, BrokerConfig};
+use ottla_config::remote_storage::s3_options;
+use ottla_config::topic::is_tiered;
+use ottla_config::{BrokerConfig, key_name};
 use ottla_protocol::ids::TopicId;
 use ottla_storage::OsFs;
 use ottla_storage::backup::{Backup, read_only_tier};
@@ -13,8 +15,6 @@ use ottla_tiering::owner::{Node, OWN_FOLDER};
 use ottla_tiering::settings::{Location, Storage};
 use ottla_tiering::{Store, StoreError, backup, store, verify};
 use serde_json::json;
-use ottla_config::remote_storage::s3_options;
-use ottla_config::topic::is_tiered;
 
 use super::backup_metadata::metadata;
 use super::download::Download;

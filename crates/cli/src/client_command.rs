@@ -1,4 +1,4 @@
-//! The commands that the console and the stand-ins for Kafka's tools run. They need only a connection to a cluster.
+//! The commands that the console and the shims for Kafka's tools run. They need only a connection to a cluster.
 
 use clap::Parser;
 

@@ -5,27 +5,27 @@ use ottla_client::Client;
 use ottla_telemetry::problem::broker_ids::listed;
 
 use super::configs::ChangeArgs;
-use super::{connect, visibility};
 use super::connect::{CommandError, Common};
 use super::exit::Exit;
+use super::{connect, visibility};
 use reassignment::MoveArgs;
 use replicate::Wanted;
 
+mod abandon_log_dir;
 mod clients;
 mod config;
 mod cordon;
+mod decommission;
 mod demote;
 pub(super) mod demoted_brokers;
 mod disks;
 pub(super) mod events;
-mod give_up_disk;
 pub(super) mod layout;
 mod min_insync_replicas;
 mod mute;
 mod reassignment;
 mod rebalance;
 mod replicate;
-mod retire;
 mod scrub;
 mod status;
 mod throttle;
@@ -237,7 +237,7 @@ async fn run_with(
         }
         ClusterCommand::Retire {
             node, force, how, ..
-        } => retire::run(client, *node, *force, how, json).await,
+        } => decommission::run(client, *node, *force, how, json).await,
         ClusterCommand::Drain { brokers, how, .. } => {
             rebalance::drain(&client, brokers, how, json).await
         }
@@ -249,9 +249,9 @@ async fn run_with(
         } => demote::run(&client, brokers, *execute, *cancel, json).await,
         ClusterCommand::GiveUpDisk {
             broker, execute, ..
-        } => give_up_disk::run(&client, *broker, *execute, json).await,
+        } => abandon_log_dir::run(&client, *broker, *execute, json).await,
         ClusterCommand::Unregister { broker, .. } => {
-            retire::unregister(&client, *broker, json).await
+            decommission::unregister(&client, *broker, json).await
         }
     }
 }

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
-use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_config::{BrokerConfig, HTTP_LISTENER, docs as text};
+use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_security::sasl::oauthbearer::SigningKeys;
 use ottla_security::tls::SslContexts;
 
@@ -15,7 +15,7 @@ use super::node_command::DryRun;
 use super::{ConfigArgs, load, print as write};
 use node_logins::Fault;
 
-mod move_in;
+mod migrate;
 mod node_logins;
 
 /// Arguments of `ottla config check`.
@@ -42,7 +42,7 @@ pub(super) fn check(args: &CheckArgs, dry_run: DryRun) -> Exit {
             "--json and the connection flags require --migrate",
         ),
         Some(file) if !args.move_in => check_file(file.clone(), args.strict),
-        file => move_in::run(file.as_deref(), &args.common, dry_run),
+        file => migrate::run(file.as_deref(), &args.common, dry_run),
     }
 }
 
@@ -89,7 +89,7 @@ fn faults(config: &BrokerConfig) -> Vec<Fault> {
     };
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let http = if config.is_https() {
-        SslContexts::of_http(&Arc::new(config.clone()), &clock).map(drop)
+        SslContexts::for_http(&Arc::new(config.clone()), &clock).map(drop)
     } else {
         Ok(())
     };
@@ -105,7 +105,7 @@ fn faults(config: &BrokerConfig) -> Vec<Fault> {
 
 /// Prints every key with its value and source.
 pub(super) fn print(args: &ConfigArgs) -> Exit {
-    match load::of_running_node(args)
+    match load::running_node_config(args)
         .and_then(|loaded| loaded.config.map_err(|error| error.to_string()))
     {
         Ok(config) => write(&text::effective(&config)),

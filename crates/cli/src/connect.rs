@@ -8,18 +8,18 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use clap::Args;
-use ottla_protocol::declared::ottla_restore::RESTORING_CLIENT_ID;
-use thiserror::Error;
 use ottla_client::address::Address;
 use ottla_client::{Client, ClientConfig, ClientError, Retry, still_trying};
-use ottla_runtime::computation::spawn;
 use ottla_config::Endpoint;
 use ottla_metadata::internal_topic::FORCING_CLIENT_ID;
+use ottla_protocol::declared::ottla_restore::RESTORING_CLIENT_ID;
+use ottla_runtime::computation::spawn;
+use thiserror::Error;
 
 use super::exit::{Exit, fail};
-use super::{load, ConfigArgs, container, progress, surroundings};
 use super::load::read;
 use super::printable::printable;
+use super::{ConfigArgs, container, load, progress, surroundings};
 
 /// The address without flag, variable and file.
 const DEFAULT_SERVER: &str = "localhost:9092";
@@ -323,7 +323,8 @@ fn config(args: &ConnectArgs) -> Result<ClientConfig, CommandError> {
 /// How a command that is told nothing reaches the node of its container. The addresses that the nodes advertise to clients
 /// often work only outside, and a secured node lets in nobody without a login.
 fn own_node() -> Option<ClientConfig> {
-    let loaded = container::is_inside().then(|| load::of_running_node(&ConfigArgs::default()))?;
+    let loaded =
+        container::is_inside().then(|| load::running_node_config(&ConfigArgs::default()))?;
     match loaded.and_then(|it| it.config.map_err(|error| error.to_string())) {
         Ok(config) => ClientConfig::for_own_node(&config),
         Err(error) => {

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use hyper::Request;
+use ottla_config::units;
 use ottla_http::{Client, read_body};
 use serde_json::{Value, json};
-use ottla_config::units;
 
 use super::connect;
 use super::connect::CommandError;

@@ -1,7 +1,7 @@
 //! The commands that the console runs inside a broker. So a form does exactly what the command below it does.
 
 use clap::{CommandFactory, Parser};
-use ottla_client::invocation::{Invocation, Printed, Failure};
+use ottla_client::invocation::{Failure, Invocation, Printed};
 
 use super::client_command::ClientCommand;
 use super::exit::Exit;
@@ -11,8 +11,6 @@ use super::surroundings;
 pub fn parser() -> clap::Command {
     ClientCommand::command()
 }
-
-
 
 /// Blocks.
 pub fn run(words: &[String], invocation: Invocation) -> Result<Printed, Failure> {

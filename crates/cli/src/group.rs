@@ -6,24 +6,26 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use futures_util::future::join_all;
+use ottla_client::membership::decode_assigned_partitions;
+use ottla_client::record_counts::Tail;
+use ottla_client::{Client, ClientError, OffsetQuery, Retry, TIMEOUT, check, group_id};
+use ottla_config::topic_name::OFFSETS_TOPIC;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::streams_group_describe::StreamsGroupDescribeRequest;
 use ottla_protocol::ids::{Offset, PartitionIndex, TopicPartition};
-use ottla_protocol::messages::{ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest};
-use serde_json::json;
-use ottla_client::membership::decode_assigned_partitions;
-use ottla_client::record_counts::Tail;
-use ottla_client::{Client, ClientError, OffsetQuery, PATIENCE, Retry, check, group_id};
+use ottla_protocol::messages::{
+    ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest,
+};
 use ottla_runtime::computation::in_order::InOrder;
-use ottla_config::topic_name::OFFSETS_TOPIC;
+use serde_json::json;
 
 use super::cluster::events;
-use super::{configs, connect};
 use super::configs::{ChangeArgs, GROUP, OF_GROUP};
 use super::connect::{CommandError, Common};
 use super::exit::Exit;
 use super::printable::printable;
 use super::table::{Table, report};
+use super::{configs, connect};
 
 mod offsets;
 mod share;
@@ -181,7 +183,7 @@ async fn config(
         return Ok(Exit::Success);
     }
     let mut table = Table::new(json, &["group", "config", "value"]);
-    for config in configs::of(&connection, GROUP, group).await? {
+    for config in configs::resource_configs(&connection, GROUP, group).await? {
         if args.all_configs || config.config_source == OF_GROUP {
             let value = json!(config.value.as_deref());
             table.row([group.into(), config.name.to_string().into(), value]);
@@ -291,7 +293,7 @@ async fn rows(
         }
         None => {
             let ask = async || members(client, group).await;
-            let members = Retry::within(PATIENCE).run(ask).await?;
+            let members = Retry::within(TIMEOUT).run(ask).await?;
             (members, client.committed_offsets(group).await?, None)
         }
     };

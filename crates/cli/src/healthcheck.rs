@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use hyper::header::HOST;
 use hyper::{Request, StatusCode};
+use ottla_client::still_trying;
+use ottla_config::Endpoint;
 use ottla_http::{Client, read_body};
+use ottla_runtime::clock::{Clock, SystemClock};
 use tokio::runtime::Builder;
 use tokio::time::timeout;
-use ottla_client::still_trying;
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_config::Endpoint;
 
 use super::connect::notice;
 use super::exit::{Exit, fail};
@@ -24,7 +24,7 @@ const MAX_BODY: usize = 1024 * 1024;
 const PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) fn run(args: &ConfigArgs, wait_seconds: u32) -> Exit {
-    let config = match load::of_running_node(args)
+    let config = match load::running_node_config(args)
         .and_then(|loaded| loaded.config.map_err(|error| error.to_string()))
     {
         Ok(config) => config,

@@ -7,7 +7,7 @@
 //! | Question | File |
 //! |---|---|
 //! | Which commands does `ottla-broker` run? | `node_command.rs` |
-//! | What understands the command lines of other tools? | `habits.rs` has the hints; `stand_in.rs` is the shim for Kafka's tools in the drop-in image |
+//! | What understands the command lines of other tools? | `hints.rs` has the hints; `shim.rs` is the shim for Kafka's tools in the drop-in image |
 //! | Where do the commands of `ottla cluster` put a replica? | `planner.rs` in `ottla-controller`; `cluster/reassignment.rs` asks it, and carries the plan out |
 //! | How does a command know that ACLs hide nothing from it? | `visibility.rs` |
 //! | When may a voter be decommissioned? | `Voters::without` in `cluster/voters.rs` |
@@ -43,8 +43,8 @@ pub mod exit;
 pub mod fault;
 pub mod for_console;
 mod group;
-mod habits;
 mod healthcheck;
+mod hints;
 mod json;
 pub mod load;
 pub mod log;
@@ -66,8 +66,8 @@ mod remote;
 mod restore;
 mod retention_change;
 mod schema;
+mod shim;
 mod signals;
-mod stand_in;
 pub mod surroundings;
 mod table;
 mod timestamp_unit;
@@ -214,7 +214,7 @@ enum MetadataCommand {
 /// Parses the command line and runs the command. The arguments have the code of the server.
 pub fn run(on_node: RunOnNode, dry_run: DryRun) -> Exit {
     let words: Vec<_> = std::env::args_os().collect();
-    stand_in::run(&words).unwrap_or_else(|| execute(habits::parse(&words), on_node, dry_run))
+    shim::run(&words).unwrap_or_else(|| execute(hints::parse(&words), on_node, dry_run))
 }
 
 fn execute(cli: Cli, on_node: RunOnNode, dry_run: DryRun) -> Exit {
@@ -285,9 +285,10 @@ fn execute(cli: Cli, on_node: RunOnNode, dry_run: DryRun) -> Exit {
             ),
         },
         Command::Version { json: true } => print(&ottla_telemetry::version::json()),
-        Command::Version { json: false } => {
-            print(&format!("ottla {}\n", ottla_telemetry::version::with_revision()))
-        }
+        Command::Version { json: false } => print(&format!(
+            "ottla {}\n",
+            ottla_telemetry::version::with_revision()
+        )),
     }
 }
 

@@ -48,7 +48,7 @@ pub fn for_format(args: &ConfigArgs) -> Result<LoadedConfig, String> {
 
 /// As [`from_args`], for a command that looks at a running node. In a container and without arguments, these are the file,
 /// the variables and the overrides with which the container's node was started.
-pub(super) fn of_running_node(args: &ConfigArgs) -> Result<LoadedConfig, String> {
+pub(super) fn running_node_config(args: &ConfigArgs) -> Result<LoadedConfig, String> {
     let is_told = args.config.is_some() || !args.overrides.is_empty();
     let Some(node) = (!is_told).then(container::node_process).flatten() else {
         return from_args(args);
@@ -62,7 +62,7 @@ pub(super) fn of_running_node(args: &ConfigArgs) -> Result<LoadedConfig, String>
 
 /// The properties file of a process that is told none, and has this working directory.
 fn default_file(directory: &Path, variables: &[(String, String)]) -> Option<PathBuf> {
-    let of_bitnami = mounts::of_bitnami(&|name| {
+    let of_bitnami = mounts::bitnami_path(&|name| {
         let found = variables.iter().find(|(it, _)| it == name);
         found.map(|(_, value)| value.clone())
     });

@@ -80,7 +80,7 @@ enum Target {
 }
 
 impl Target {
-    fn of(path: &Path) -> io::Result<Self> {
+    fn from_path(path: &Path) -> io::Result<Self> {
         if let Some((link, data)) = linked_log(path) {
             return Ok(Self::Log(link, Some(data)));
         }

@@ -1,9 +1,9 @@
 //! Asks a running broker for its data directories.
 
+use ottla_client::{Client, ClientError, check, topic_partition};
 use ottla_protocol::declared::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResult};
 use ottla_protocol::ids::TopicPartition;
 use ottla_protocol::messages::BrokerId;
-use ottla_client::{Client, ClientError, check, topic_partition};
 
 /// The first version of DescribeLogDirs that knows cordoned directories (KIP-1066).
 pub(super) const CORDONS: i16 = 5;

@@ -3,8 +3,8 @@
 use std::io::{BufWriter, ErrorKind, stdout};
 use std::path::PathBuf;
 
-use ottla_storage::fs::OsFs;
 use ottla_metadata::dump::{DumpError, dump as dump_file};
+use ottla_storage::fs::OsFs;
 
 use super::exit::{Exit, fail};
 

@@ -4,9 +4,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use ottla_protocol::ids::BrokerId;
 use ottla_config::{BrokerConfig, Endpoint, Password};
 use ottla_metadata::record::MetadataVersion;
+use ottla_protocol::ids::BrokerId;
 
 use super::exit::Exit;
 
@@ -53,16 +53,16 @@ pub enum OpenTransactions {
 
 #[derive(Args, Debug)]
 pub struct DumpArgs {
-        /// Also print the records, decoding those of __consumer_offsets, __share_group_state, __remote_log_metadata and
-        /// the metadata log
-        #[arg(long)]
-        pub print_data_log: bool,
-        /// Print one JSON object per line
-        #[arg(long)]
-        pub json: bool,
-        /// Segments, indexes, snapshots and checkpoints, or directories that contain them
-        #[arg(required = true)]
-        pub paths: Vec<PathBuf>,
+    /// Also print the records, decoding those of __consumer_offsets, __share_group_state, __remote_log_metadata and
+    /// the metadata log
+    #[arg(long)]
+    pub print_data_log: bool,
+    /// Print one JSON object per line
+    #[arg(long)]
+    pub json: bool,
+    /// Segments, indexes, snapshots and checkpoints, or directories that contain them
+    #[arg(required = true)]
+    pub paths: Vec<PathBuf>,
 }
 
 /// Runs such a command.

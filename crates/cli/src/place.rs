@@ -41,7 +41,7 @@ pub(super) fn parse(text: &str) -> Result<Place, String> {
     let place = Place::parse(text)?;
     if let Place::At(time) = place
         && text.trim_start().starts_with('@')
-        && let Some(unit) = WrongUnit::of(time)
+        && let Some(unit) = WrongUnit::from_timestamp(time)
     {
         return Err(format!("{}, or write a date", unit.explain(time)));
     }
@@ -55,8 +55,8 @@ pub(super) async fn locate(
     topics: &[String],
     committed: bool,
 ) -> Result<BTreeMap<TopicPartition, Located>, CommandError> {
-    let readers = Readers::of_isolation(committed);
-    let all = Selection::of_topics(topics);
+    let readers = Readers::from_isolation(committed);
+    let all = Selection::from_topics(topics);
     locate_for(place, client, &all, readers, &|_| true).await
 }
 
@@ -124,7 +124,7 @@ pub(super) async fn locate_for(
 
 impl Readers {
     /// The readers of one isolation level.
-    pub(super) fn of_isolation(committed: bool) -> Self {
+    pub(super) fn from_isolation(committed: bool) -> Self {
         match committed {
             true => Self::Committed,
             false => Self::Uncommitted,

@@ -18,7 +18,7 @@ pub(super) fn overrides(args: &ServeArgs, port: u16) -> Result<Vec<String>, Stri
     }
     let config = load::from_args(&args.config)?.config;
     let config = config.map_err(|error| error.to_string())?;
-    let mut overrides = of_listeners(&config, port)?;
+    let mut overrides = listener_overrides(&config, port)?;
     // The other broker may have the port of the status page too.
     if !is_chosen(&config, HTTP_LISTENER)
         && let Some(page) = config.http_listener().map(|it| it.local())
@@ -32,7 +32,7 @@ pub(super) fn overrides(args: &ServeArgs, port: u16) -> Result<Vec<String>, Stri
 
 /// Only the port of a default listener is changed. Listeners that the user has set may have TLS or authentication, and
 /// clients may know their addresses.
-fn of_listeners(config: &BrokerConfig, port: u16) -> Result<Vec<String>, String> {
+fn listener_overrides(config: &BrokerConfig, port: u16) -> Result<Vec<String>, String> {
     let mut overrides = Vec::new();
     for key in [ADVERTISED, LISTENERS] {
         let value = config.get(key).unwrap_or_default();
@@ -76,7 +76,7 @@ mod tests {
                 .collect(),
             ..Input::default()
         });
-        of_listeners(&config.unwrap(), 19092).map(|all| all.join(" "))
+        listener_overrides(&config.unwrap(), 19092).map(|all| all.join(" "))
     }
 
     #[test]

@@ -6,8 +6,8 @@ use std::io::{Write, stderr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ottla_text::size;
 use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_text::size;
 
 use super::surroundings::is_terminal;
 

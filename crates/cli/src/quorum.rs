@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use clap::Subcommand;
+use ottla_client::{Client, check};
+use ottla_config::Endpoint;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::messages::add_raft_voter_request::Listener;
@@ -10,16 +12,14 @@ use ottla_protocol::messages::describe_quorum_response::PartitionData;
 use ottla_protocol::messages::{AddRaftVoterRequest, DescribeQuorumResponse};
 use serde_json::json;
 use uuid::Uuid;
-use ottla_client::{Client, check};
-use ottla_config::Endpoint;
 
-use super::cluster::{describe_quorum, voters};
 use super::cluster::voters::Voters;
-use super::{connect, node_command};
+use super::cluster::{describe_quorum, voters};
 use super::connect::{CommandError, Common};
 use super::exit::Exit;
 use super::node_command::{ConfigArgs, NodeCommand, RunOnNode};
 use super::table::report;
+use super::{connect, node_command};
 
 /// How long a new voter may take to copy the metadata.
 const ADD_LIMIT: Duration = Duration::from_secs(25);
@@ -103,7 +103,7 @@ pub(super) fn run(command: &QuorumCommand, on_node: RunOnNode) -> Exit {
 }
 
 fn status(log: &PartitionData, json: bool) -> Result<Exit, CommandError> {
-    let voters = Voters::of(log);
+    let voters = Voters::from_quorum(log);
     let (leader, ids, behind) = (voters.leader, &voters.ids, &voters.down);
     let (survives, line) = (voters.survives(), format!("leader {leader}, {voters}"));
     let object = json!({
@@ -162,7 +162,7 @@ async fn remove(
     match voters::remove(client, log, id).await {
         Err(error)
             if error.code() == Some(ResponseError::VoterNotFound)
-                && !Voters::of(log).ids.contains(&id) =>
+                && !Voters::from_quorum(log).ids.contains(&id) =>
         {
             return Err(CommandError::Failed(format!("node {id} is not a voter")));
         }

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
+use ottla_client::{Client, check};
 use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use ottla_protocol::messages::describe_client_quotas_request::ComponentData;
 use ottla_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use serde_json::{Value, json};
-use ottla_client::{Client, check};
 
 use super::configs::{key_and_value, text};
 use super::connect;

@@ -17,11 +17,11 @@ use std::io::Write;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ottla_client::place::date;
+use ottla_client::schema_decoder::{Decoded, Side};
 use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
 use ottla_protocol::record::Record;
 use ottla_schema::wire::SchemaId;
-use ottla_client::place::date;
-use ottla_client::schema_decoder::{Decoded, Side};
 
 use super::json::{Fault, Reader};
 
@@ -45,7 +45,7 @@ pub(super) fn write(
         let name = side.name();
         out.write_all(b",")?;
         match decoded.get(side).map(|it| it.id).zip(decoded.json(side)) {
-            None => field(out, name, side.of(record))?,
+            None => field(out, name, side.bytes_in(record))?,
             Some((id, json)) => {
                 let quote = if matches!(id, SchemaId::Guid(_)) {
                     "\""

@@ -5,18 +5,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Subcommand;
+use ottla_config::BrokerConfig;
+use ottla_config::remote_storage::MetadataTopicSettings;
+use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_storage::backup::restored;
 use ottla_storage::{MetaProperties, meta_properties};
 use ottla_text::size;
 use ottla_tiering::owner::Node;
 use ottla_tiering::record::SegmentState;
 use ottla_tiering::settings::Location;
-use ottla_tiering::{verify, RemoteSegment, Store};
 use ottla_tiering::verify::{Report, read_catalog};
+use ottla_tiering::{RemoteSegment, Store, verify};
 use serde_json::json;
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_config::BrokerConfig;
-use ottla_config::remote_storage::MetadataTopicSettings;
 
 use self::metadata_topic::MetadataTopic;
 use super::bucket::check_is_mounted;
@@ -77,14 +77,16 @@ pub(super) fn run(command: &RemoteCommand) -> Exit {
             rebuild,
             config,
             common,
-        } => Remote::of(config).and_then(|remote| remote.verify(*rebuild, common)),
-        RemoteCommand::Adopt(config) => Remote::of(config).and_then(|remote| remote.adopt()),
+        } => Remote::from_args(config).and_then(|remote| remote.verify(*rebuild, common)),
+        RemoteCommand::Adopt(config) => Remote::from_args(config).and_then(|remote| remote.adopt()),
         RemoteCommand::Discard {
             topic_id,
             execute,
             config,
             connect,
-        } => Remote::of(config).and_then(|remote| remote.discard(topic_id, *execute, connect)),
+        } => {
+            Remote::from_args(config).and_then(|remote| remote.discard(topic_id, *execute, connect))
+        }
     };
     done.unwrap_or_else(|(exit, reason)| fail(exit, &reason))
 }
@@ -94,7 +96,7 @@ fn failed(error: io::Error) -> Failure {
 }
 
 impl Remote {
-    fn of(args: &ConfigArgs) -> Result<Self, Failure> {
+    fn from_args(args: &ConfigArgs) -> Result<Self, Failure> {
         let loaded = load::from_args(args);
         let config = loaded.and_then(|loaded| loaded.config.map_err(|error| error.to_string()));
         let config = config.map_err(|error| (Exit::Config, error))?;

@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_client::{Client, ClientError, Connection, Selection, check, is_unknown};
 use ottla_config::key_name;
 use ottla_protocol::ids::TopicPartition;
 use ottla_protocol::messages::DescribeConfigsRequest;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use ottla_text::first_of;
-use ottla_client::{Client, ClientError, Connection, Selection, check, is_unknown};
 use ottla_telemetry::events::words::counted;
+use ottla_text::first_of;
 
-use super::{configs, log_dirs, place, visibility};
 use super::configs::{BROKER, OF_TOPIC, PER_REQUEST, TOPIC, text};
 use super::connect::CommandError;
 use super::place::{Place, Readers};
+use super::{configs, log_dirs, place, visibility};
 pub(super) use limits::Alteration;
 use limits::{COARSE_KEYS, KEYS, Limits};
 
@@ -128,7 +128,7 @@ async fn static_retention_ms(client: &Client) -> Option<i64> {
     let brokers = client.metadata(Some(&[]), false).await.ok()?.brokers;
     let id = brokers.first()?.node_id;
     let connection = client.broker(id).await.ok()?;
-    let configs = configs::of(&connection, BROKER, &id.0.to_string()).await;
+    let configs = configs::resource_configs(&connection, BROKER, &id.0.to_string()).await;
     let configs = configs.ok()?;
     COARSE_KEYS.into_iter().find_map(|(key, unit)| {
         let count: i64 = configs::value(&configs, key)?.parse().ok()?;
@@ -159,7 +159,7 @@ async fn loss_of(
     new: Limits,
     sizes: Option<&Sizes>,
 ) -> Result<Option<String>, CommandError> {
-    let selection = Selection::of_topics(&[topic.to_owned()]);
+    let selection = Selection::from_topics(&[topic.to_owned()]);
     let first_kept = async |limits: Limits| {
         let age = limits.ms.map(|ms| Duration::from_millis(ms.unsigned_abs()));
         let place = age.map_or(Place::Beginning, Place::Ago);

@@ -9,16 +9,16 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use hyper::Method;
-use serde_json::{Value, json};
 use ottla_client::schema_registry::{RegistryClient, RegistryError, escaped, versions_path};
 use ottla_client::still_trying;
+use serde_json::{Value, json};
 
-use super::{connect, registry};
 use super::connect::CommandError;
 use super::exit::Exit;
 use super::printable::printable;
 use super::registry::RegistryArgs;
 use super::table::{Table, report};
+use super::{connect, registry};
 use file::SchemaFile;
 
 /// Subcommands of `ottla schema`.

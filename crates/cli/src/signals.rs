@@ -5,10 +5,10 @@ use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
-use tokio::runtime::{Builder, Runtime};
 use ottla_client::still_trying;
 use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::{Shutdown, Signals};
+use tokio::runtime::{Builder, Runtime};
 
 use super::connect::{CommandError, INTERRUPTED};
 use super::surroundings;

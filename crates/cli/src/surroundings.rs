@@ -6,10 +6,6 @@ use std::io::{IsTerminal, Read, Write};
 
 use ottla_client::invocation::{Cause, Invocation, Printed};
 
-
-
-
-
 struct InConsole {
     invocation: Invocation,
     printed: Printed,

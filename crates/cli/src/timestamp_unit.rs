@@ -18,7 +18,7 @@ pub(super) enum WrongUnit {
 
 impl WrongUnit {
     /// `None` for a plausible time, and for a small number.
-    pub(super) fn of(timestamp: Timestamp) -> Option<Self> {
+    pub(super) fn from_timestamp(timestamp: Timestamp) -> Option<Self> {
         match timestamp.0 {
             MADE_UP..TOO_EARLY => Some(Self::Seconds),
             TOO_LATE.. => Some(Self::MicrosecondsOrLess),
@@ -53,11 +53,14 @@ mod tests {
             let units = [1, 1000, 1_000_000, 1_000_000_000];
             let fine = Some(WrongUnit::MicrosecondsOrLess);
             assert_eq!(
-                units.map(|unit| WrongUnit::of(Timestamp(seconds * unit))),
+                units.map(|unit| WrongUnit::from_timestamp(Timestamp(seconds * unit))),
                 [Some(WrongUnit::Seconds), None, fine, fine],
                 "seed {seed}"
             );
         }
-        assert_eq!([-1, 0, 5].map(|it| WrongUnit::of(Timestamp(it))), [None; 3]);
+        assert_eq!(
+            [-1, 0, 5].map(|it| WrongUnit::from_timestamp(Timestamp(it))),
+            [None; 3]
+        );
     }
 }

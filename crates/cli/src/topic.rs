@@ -5,26 +5,30 @@ use std::io::{IsTerminal, Write, stdout};
 use std::time::Duration;
 
 use clap::Subcommand;
+use ottla_client::{
+    Client, ClientError, OffsetQuery, broker_ids, check, is_unknown, topic_name, topic_partition,
+};
+use ottla_metadata::deleted_topic::ONLY;
+use ottla_metadata::expired_records::ExpiredRecords;
+use ottla_metadata::internal_topic;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use ottla_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, MetadataResponse};
+use ottla_protocol::messages::{
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, MetadataResponse,
+};
 use serde_json::{Value, json};
-use ottla_client::{Client, ClientError, OffsetQuery, broker_ids, check, is_unknown, topic_name, topic_partition};
-use ottla_metadata::expired_records::ExpiredRecords;
-use ottla_metadata::internal_topic;
-use ottla_metadata::deleted_topic::ONLY;
 
-use super::{configs, connect, place};
 use super::configs::{OF_TOPIC, TOPIC, key_and_value, text};
 use super::connect::{CommandError, Common};
 use super::exit::Exit;
 use super::place::Place;
 use super::retention_change::{Alteration, check_harmless};
 use super::table::{Table, report};
+use super::{configs, connect, place};
 
 mod deleted;
 mod expired;
@@ -369,7 +373,7 @@ async fn describe(
         known.sort_by_key(|known| known.partition_index);
         let log_of = |index| logs.get(&topic_partition(&name, index));
         let answering = (known.iter().copied()).filter(|it| log_of(it.partition_index).is_some());
-        let expired = expired::of(client, &name, answering).await;
+        let expired = expired::expired_by_partition(client, &name, answering).await;
         let told = Vec::from_iter(expired.values().copied());
         notes.extend(ExpiredRecords::explain(&name, known.len(), &told));
         for known in known {
@@ -446,7 +450,7 @@ pub(super) async fn configs_of(
     topic: &str,
     all: bool,
 ) -> Result<BTreeMap<String, Value>, CommandError> {
-    let described = match configs::of(&*client.any().await?, TOPIC, topic).await {
+    let described = match configs::resource_configs(&*client.any().await?, TOPIC, topic).await {
         // Who may see the topic need not be allowed to see its configs.
         Err(error) if error.code() == Some(ResponseError::TopicAuthorizationFailed) => Vec::new(),
         described => described?,

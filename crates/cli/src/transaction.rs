@@ -3,14 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Subcommand;
+use ottla_client::{Client, ClientError, Retry, TIMEOUT, check, topic_partition};
+use ottla_config::topic_name::TRANSACTIONS_TOPIC;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::messages::describe_transactions_response::TransactionState;
-use ottla_protocol::messages::{BrokerId, DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest, TransactionalId};
-use serde_json::json;
-use ottla_client::{Client, ClientError, PATIENCE, Retry, check, topic_partition};
-use ottla_config::topic_name::TRANSACTIONS_TOPIC;
+use ottla_protocol::messages::{
+    BrokerId, DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest,
+    TransactionalId,
+};
 use ottla_telemetry::log::rfc3339;
+use serde_json::json;
 
 use super::configs::text;
 use super::connect;
@@ -109,7 +112,7 @@ pub(super) async fn transactions(
         }
         Ok::<_, ClientError>(found)
     };
-    Retry::within(PATIENCE).run(attempt).await
+    Retry::within(TIMEOUT).run(attempt).await
 }
 
 async fn list(client: &Client, all: bool, json: bool) -> Result<(), CommandError> {
@@ -168,7 +171,7 @@ fn time(ms: i64) -> Option<String> {
 /// Does what a new producer with this id would do.
 async fn abort(client: &Client, id: &str, json: bool) -> Result<(), CommandError> {
     let what = format!("transactional id {id}");
-    let (mut retry, mut has_asked) = (Retry::within(PATIENCE), false);
+    let (mut retry, mut has_asked) = (Retry::within(TIMEOUT), false);
     loop {
         let Some((coordinator, state)) = transactions(client, false).await?.remove(id) else {
             if has_asked {

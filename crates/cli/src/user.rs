@@ -4,21 +4,28 @@ use std::io::{Write, stdout};
 use std::path::PathBuf;
 
 use clap::{Subcommand, ValueEnum};
-use ottla_protocol::ResponseError;
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
-use ottla_protocol::messages::describe_user_scram_credentials_request::UserName;
-use ottla_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
-use serde_json::json;
 use ottla_client::{Client, ClientConfig, ClientError, check};
 use ottla_config::Password;
-use ottla_security::sasl::scram::credential::{MECHANISMS, SaltedPassword, mechanisms_to_set, salted_password};
+use ottla_protocol::ResponseError;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::alter_user_scram_credentials_request::{
+    ScramCredentialDeletion, ScramCredentialUpsertion,
+};
+use ottla_protocol::messages::describe_user_scram_credentials_request::UserName;
+use ottla_protocol::messages::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
+};
+use ottla_security::sasl::scram::credential::{
+    MECHANISMS, SaltedPassword, mechanisms_to_set, salted_password,
+};
+use serde_json::json;
 
-use super::{connect, password};
 use super::connect::{CommandError, Common};
 use super::exit::Exit;
 use super::node_command::{NewPassword, RunOnNode};
 use super::table::Table;
+use super::{connect, password};
 
 mod as_node;
 

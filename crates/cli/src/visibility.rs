@@ -5,10 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::messages::{DescribeGroupsRequest, DescribeTransactionsRequest, TransactionalId};
 use ottla_client::{Client, ClientError, group_id};
 use ottla_config::topic_name;
+use ottla_protocol::ResponseError;
+use ottla_protocol::messages::{
+    DescribeGroupsRequest, DescribeTransactionsRequest, TransactionalId,
+};
 use ottla_security::ResourceType;
 use ottla_telemetry::problem::{PROBING_CLIENT_ID, named};
 
@@ -111,7 +113,7 @@ fn refuse(what: &str, hidden: Option<String>) -> Result<(), CommandError> {
 
 /// There are none if the cluster has no authorizer.
 async fn read_probes(client: &Client, kind: ResourceType) -> Result<Probes, ClientError> {
-    let acls = match acl::of_type(client, kind as i8).await {
+    let acls = match acl::acls_of_type(client, kind as i8).await {
         Err(error) if error.code() == Some(ResponseError::SecurityDisabled) => {
             return Ok(Probes::new());
         }

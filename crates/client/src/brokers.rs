@@ -6,11 +6,11 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
+use ottla_config::Endpoint;
+use ottla_metadata::cache::MetadataCache;
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::kafka_protocol::protocol::Request;
-use ottla_config::Endpoint;
 use ottla_storage::lock::lock;
-use ottla_metadata::cache::MetadataCache;
 
 use self::pool::Pool;
 use super::{ClientConfig, ClientError, Connection, Errand};
@@ -54,7 +54,7 @@ impl Lane {
     const WRITES: i32 = 8;
 
     /// For the writes that belong to partition `index` of a topic.
-    pub fn of_partition(index: i32) -> Self {
+    pub fn for_partition(index: i32) -> Self {
         Self::Writes(index.rem_euclid(Self::WRITES) as u8)
     }
 
@@ -85,7 +85,7 @@ impl Brokers {
     }
 
     /// Refuses connections to brokers of any other cluster, so that no follower copies or truncates on their word.
-    pub fn of_cluster(self, cluster_id: &str) -> Self {
+    pub fn with_cluster_id(self, cluster_id: &str) -> Self {
         Self {
             cluster_id: Some(cluster_id.to_owned()),
             ..self

@@ -5,13 +5,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use ottla_config::{Endpoint, SecurityProtocol};
 use ottla_protocol::declared::ottla_health::OttlaHealthRequest;
 use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla_protocol::messages::{BrokerId, DescribeQuorumRequest, FindCoordinatorRequest, MetadataRequest, MetadataResponse, TopicName};
-use tokio::time::timeout;
-use ottla_config::{Endpoint, SecurityProtocol};
+use ottla_protocol::messages::{
+    BrokerId, DescribeQuorumRequest, FindCoordinatorRequest, MetadataRequest, MetadataResponse,
+    TopicName,
+};
 use ottla_storage::lock::lock;
+use tokio::time::timeout;
 
 use super::config::ClientConfig;
 use super::connection::{Connection, REQUEST_LIMIT, Reply};
@@ -22,7 +25,7 @@ use super::notices::Notices;
 use super::retry::Retry;
 
 /// How long commands wait for a leader, coordinator or broker that is moving or starting.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 /// Version of Metadata: the first without the list of a topic's operations by default.
 const METADATA: i16 = 12;
 /// How long further bootstrap servers may take to tell their cluster.
@@ -425,7 +428,7 @@ impl Client {
     /// # Errors
     /// Fails when there is none, or the user may not see the group.
     pub async fn coordinator(&self, group: &str) -> Result<Arc<Connection>, ClientError> {
-        let mut retry = Retry::within(PATIENCE);
+        let mut retry = Retry::within(TIMEOUT);
         loop {
             match self.find_coordinator(group).await {
                 Ok(coordinator) => return Ok(coordinator),

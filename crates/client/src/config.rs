@@ -7,15 +7,18 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::Path;
 use std::sync::Arc;
 
-use thiserror::Error;
 use ottla_config::input::read_file;
 use ottla_config::providers::{Lookup, Providers};
 use ottla_config::sasl::jaas_context::JaasContext;
 use ottla_config::sasl::jaas_file::JaasFile;
-use ottla_config::{Endpoint, Password, SaslMechanism, SecurityProtocol, SslConfig, SystemProperties, Value, java_security, protection};
+use ottla_config::{
+    Endpoint, Password, SaslMechanism, SecurityProtocol, SslConfig, SystemProperties, Value,
+    java_security, protection,
+};
 use ottla_security::Principal;
 use ottla_security::sasl::client::Credentials;
 use ottla_security::tls::ClientTls;
+use thiserror::Error;
 
 use super::address::Address;
 use super::node_links::OfNode;
@@ -47,7 +50,7 @@ pub struct ClientConfig {
     pub(super) warnings: Vec<String>,
     /// The connections are a node's own, to which no client quota applies.
     pub(super) node: Option<Arc<OfNode>>,
-    /// The visitor of the console whose requests they carry.
+    /// The console user whose requests they carry.
     pub(super) on_behalf: Option<Arc<OnBehalf>>,
     /// The client id of all requests, except for the first one of a connection.
     pub client_id: &'static str,
@@ -79,7 +82,7 @@ impl ClientConfig {
         }
     }
 
-    /// The connections of a node, for a visitor. Client quotas apply to them.
+    /// The connections of a node, for a console user. Client quotas apply to them.
     pub fn on_behalf_of(self, principal: &Principal, address: IpAddr, own_node: OwnNode) -> Self {
         Self {
             node: None,
@@ -90,7 +93,7 @@ impl ClientConfig {
 
     /// Reads the file for the source of a mirror. The JAAS file and truststore in `KAFKA_OPTS` are meant for this
     /// cluster, so they are not used.
-    pub fn of_source(file: &Path) -> Result<Self, String> {
+    pub fn for_source(file: &Path) -> Result<Self, String> {
         let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", file.display());
         let bytes = read_file(file).map_err(|error| failed(&error))?;
         let env = |name: &str| {
@@ -165,7 +168,7 @@ impl ClientConfig {
                         read,
                     ))
                 };
-                let context = JaasContext::of_client(text("sasl.jaas.config"), file, &system);
+                let context = JaasContext::for_client(text("sasl.jaas.config"), file, &system);
                 let (_, name) =
                     either(&texts, "sasl.mechanism", "sasl.mechanisms").map_err(ConfigFileError)?;
                 let with_tokens = [SaslMechanism::OAuthBearer.name(), MSK_MECHANISM];

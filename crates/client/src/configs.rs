@@ -62,7 +62,7 @@ pub async fn describe(
 }
 
 /// All configs of one resource, by name. Those of a broker are only known to that broker.
-pub async fn of(
+pub async fn resource_configs(
     connection: &Connection,
     kind: i8,
     name: &str,

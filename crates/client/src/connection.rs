@@ -13,21 +13,25 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use ottla_config::{Endpoint, SaslMechanism};
 use ottla_protocol::ResponseError;
-use ottla_protocol::api::{DecodeError, EncodeError, decode_response, encode_request, encode_request_of_node};
+use ottla_protocol::api::{
+    DecodeError, EncodeError, decode_response, encode_request, encode_request_of_node,
+};
 use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
-use ottla_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, SaslAuthenticateRequest, SaslHandshakeRequest};
+use ottla_protocol::messages::{
+    ApiKey, ApiVersionsRequest, ApiVersionsResponse, SaslAuthenticateRequest, SaslHandshakeRequest,
+};
+use ottla_runtime::computation::spawn;
+use ottla_security::sasl::client::{Credentials, SaslClient};
+use ottla_security::sasl::oauthbearer::token_source::NoToken;
+use ottla_security::tls::{NodeClaim, Refusal};
+use ottla_telemetry::version;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
-use ottla_runtime::computation::spawn;
-use ottla_config::{Endpoint, SaslMechanism};
-use ottla_security::sasl::client::{Credentials, SaslClient};
-use ottla_security::sasl::oauthbearer::token_source::NoToken;
-use ottla_security::tls::{NodeClaim, Refusal};
-use ottla_telemetry::version;
 
 use super::config::oauthbearer::Tokens;
 use super::config::{CLIENT_ID, ClientConfig};
@@ -103,7 +107,7 @@ impl Connection {
     /// Fails when the broker cannot be reached, is not one of Kafka, or refuses the login.
     pub async fn open(endpoint: &Endpoint, config: &ClientConfig) -> Result<Self, ClientError> {
         match &config.on_behalf {
-            Some(visitor) => Box::pin(visitor.open(endpoint, config)).await,
+            Some(console_user) => Box::pin(console_user.open(endpoint, config)).await,
             None => Self::open_as_itself(endpoint, config).await,
         }
     }
@@ -500,7 +504,7 @@ async fn dial(
 /// Why a handshake has failed, with the remedy.
 fn tls_reason(error: &io::Error) -> ConnectionFault {
     use rustls::Error;
-    if let Some(refusal) = Refusal::of(error) {
+    if let Some(refusal) = Refusal::from_error(error) {
         return ConnectionFault::PeerCertificate(refusal.to_string());
     }
     if let Some(reason) = own_certificate_refused(error) {
@@ -628,4 +632,4 @@ async fn read_frame(socket: &mut ReadHalf) -> Result<Bytes, ConnectionFault> {
 #[cfg(test)]
 mod tests;
 
-mod visitor;
+mod console_user;

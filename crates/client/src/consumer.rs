@@ -14,7 +14,7 @@ use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::messages::{BrokerId, FetchRequest, FetchResponse};
 use ottla_runtime::computation::in_order::InOrder;
 
-use super::cluster::{Client, PATIENCE, topic_name};
+use super::cluster::{Client, TIMEOUT, topic_name};
 use super::connection::{Connection, REQUEST_LIMIT, Reply};
 use super::error::{ClientError, check};
 use super::offsets::OffsetQuery;
@@ -90,7 +90,7 @@ impl<'a> Consumer<'a> {
             connections: HashMap::new(),
             busy: BTreeSet::new(),
             answers: FuturesUnordered::new(),
-            retry: Retry::within(PATIENCE),
+            retry: Retry::within(TIMEOUT),
             fault: None,
             deleted: BTreeSet::new(),
             has_skipped: false,
@@ -172,7 +172,7 @@ impl<'a> Consumer<'a> {
             .iter()
             .any(|partition| !self.leaders.contains_key(partition))
         {
-            let selection = Selection::of_partitions(wanted.iter().copied().cloned().collect());
+            let selection = Selection::from_partitions(wanted.iter().copied().cloned().collect());
             self.leaders = self.client.leaders_in(&selection).await?;
         }
         let needed = wanted
@@ -299,7 +299,7 @@ impl<'a> Consumer<'a> {
         let Some(position) = self.positions.get(partition).copied() else {
             return Ok(());
         };
-        let selection = Selection::of_partitions([partition.clone()].into());
+        let selection = Selection::from_partitions([partition.clone()].into());
         let starts = self
             .client
             .offsets_in(&selection, OffsetQuery::EARLIEST)

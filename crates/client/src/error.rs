@@ -3,12 +3,12 @@
 use std::fmt::Display;
 use std::io;
 
+use ottla_config::Endpoint;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{Offset, TopicPartition};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use thiserror::Error;
-use ottla_config::Endpoint;
 use ottla_security::sasl::client::SaslClientError;
+use thiserror::Error;
 
 /// The reason why a request to a cluster has failed.
 #[derive(Debug, Error)]

@@ -9,7 +9,7 @@ use ottla_protocol::messages::offset_commit_request::{
 };
 use ottla_protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest};
 
-use super::cluster::{Client, PATIENCE, topic_name};
+use super::cluster::{Client, TIMEOUT, topic_name};
 use super::error::{ClientError, check};
 use super::retry::Retry;
 
@@ -45,7 +45,7 @@ impl Client {
             .with_group_id(group_id(group))
             .with_topics(None);
         let what = format!("group {group}");
-        let response = Retry::within(PATIENCE)
+        let response = Retry::within(TIMEOUT)
             .run(async || {
                 let response = self
                     .coordinator(group)
@@ -102,7 +102,7 @@ impl Client {
             .with_generation_id_or_member_epoch(member.generation)
             .with_member_id(member.id.clone())
             .with_topics(topics.collect());
-        Retry::within(PATIENCE)
+        Retry::within(TIMEOUT)
             .run(async || {
                 let response = self
                     .coordinator(group)

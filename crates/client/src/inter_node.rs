@@ -8,13 +8,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_config::{key_name, BrokerConfig, Endpoint, NodeListener, SaslMechanism, SecurityProtocol, Value};
 use ottla_config::sasl::kerberos::GSSAPI;
+use ottla_config::{
+    BrokerConfig, Endpoint, NodeListener, SaslMechanism, SecurityProtocol, Value, key_name,
+};
 use ottla_security::sasl::client::Credentials;
 use ottla_security::tls::{ClientTls, NodeClaim, OtherNodes, SslContexts};
 
-use super::config::{oauthbearer, ClientConfig, ConfigFileError, credentials};
 use super::config::oauthbearer::{TokenSettings, Tokens};
+use super::config::{ClientConfig, ConfigFileError, credentials, oauthbearer};
 use super::node_links::OfNode;
 
 const BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
@@ -30,8 +32,8 @@ impl ClientConfig {
         overrides: &BTreeMap<String, String>,
     ) -> Result<Self, ConfigFileError> {
         let listener = config.inter_broker_listener().map_err(ConfigFileError)?;
-        of_listener(config, overrides, &listener, BROKER_MECHANISM, Vec::new())
-            .map(|it| it.of_node(config))
+        listener_client_config(config, overrides, &listener, BROKER_MECHANISM, Vec::new())
+            .map(|it| it.for_node(config))
     }
 
     /// Fails if a broker of a cluster would have to log in to the others with Kerberos. It can say that before it waits for
@@ -57,11 +59,11 @@ impl ClientConfig {
         let listener = config.controller_listener().map_err(ConfigFileError)?;
         let controllers = config.controllers().map_err(ConfigFileError)?;
         let mechanism = "sasl.mechanism.controller.protocol";
-        of_listener(config, overrides, &listener, mechanism, controllers)
-            .map(|it| it.of_node(config))
+        listener_client_config(config, overrides, &listener, mechanism, controllers)
+            .map(|it| it.for_node(config))
     }
 
-    fn of_node(self, config: &BrokerConfig) -> Self {
+    fn for_node(self, config: &BrokerConfig) -> Self {
         Self {
             node: Some(OfNode::new(NodeClaim::Node(config.node_id().0))),
             ..self
@@ -82,7 +84,7 @@ impl ClientConfig {
             let name = name.clone();
             let (own, no_overrides) = (NodeListener { name, protocol }, BTreeMap::new());
             let mechanism = "sasl.mechanism.inter.broker.protocol";
-            of_listener(config, &no_overrides, &own, mechanism, bootstrap.clone()).ok()
+            listener_client_config(config, &no_overrides, &own, mechanism, bootstrap.clone()).ok()
         };
         client(protocol).or_else(|| {
             let without_login = match protocol.uses_tls() {
@@ -125,7 +127,7 @@ fn administrator(config: &BrokerConfig, listener: &str) -> Option<Credentials> {
     })
 }
 
-fn of_listener(
+fn listener_client_config(
     config: &BrokerConfig,
     overrides: &BTreeMap<String, String>,
     listener: &NodeListener,
@@ -138,7 +140,7 @@ fn of_listener(
         |error: &dyn std::fmt::Display| ConfigFileError(format!("listener {name}: {error}"));
     let tls = match protocol {
         SecurityProtocol::Ssl | SecurityProtocol::SaslSsl => {
-            let tls = ClientTls::of_listener(config, overrides, name);
+            let tls = ClientTls::for_listener(config, overrides, name);
             Some(Arc::new(tls.map_err(|error| failed(&error))?))
         }
         SecurityProtocol::Plaintext | SecurityProtocol::SaslPlaintext => None,

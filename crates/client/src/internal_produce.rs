@@ -24,4 +24,3 @@ pub fn produce_request(topic: &'static str, partition: i32, batch: &ValidBatch) 
         .with_timeout_ms(PRODUCE_TIMEOUT_MS)
         .with_topic_data(vec![topic])
 }
-

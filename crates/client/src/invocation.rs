@@ -55,4 +55,3 @@ pub struct Failure {
     /// The cause, if the console treats it specially.
     pub cause: Option<Cause>,
 }
-

@@ -19,7 +19,7 @@ pub struct KeySample {
 
 impl KeySample {
     /// Of keys and their partitions, in a topic with `count` partitions.
-    pub fn of(records: impl Iterator<Item = (Vec<u8>, usize)>, count: usize) -> Self {
+    pub fn from_keys(records: impl Iterator<Item = (Vec<u8>, usize)>, count: usize) -> Self {
         // librdkafka puts the empty key into any partition.
         let distinct = BTreeSet::from_iter(records.filter(|(key, _)| !key.is_empty()));
         let matches = |partitioner: Partitioner| {
@@ -80,14 +80,14 @@ mod tests {
                 let shift = usize::from(number < 5);
                 (key.clone(), (used.partition(key, count) + shift) % count)
             });
-            let sample = KeySample::of(placed, count);
+            let sample = KeySample::from_keys(placed, count);
             assert_eq!(
                 [sample.follows(), sample.clearly_follows()],
                 [Some(used); 2]
             );
 
             let scattered = keys.into_iter().map(|key| (key, random.index(count)));
-            let sample = KeySample::of(scattered, count);
+            let sample = KeySample::from_keys(scattered, count);
             assert!(sample.follows_neither() && sample.follows().is_none());
         }
     }
@@ -95,10 +95,10 @@ mod tests {
     #[test]
     fn one_key_is_no_clear_evidence_however_often_it_comes() {
         let record = (b"key".to_vec(), Partitioner::Crc32.partition(b"key", 1000));
-        let sample = KeySample::of(std::iter::repeat_n(record, 50), 1000);
+        let sample = KeySample::from_keys(std::iter::repeat_n(record, 50), 1000);
         assert_eq!(sample.follows(), Some(Partitioner::Crc32));
         assert_eq!(sample.clearly_follows(), None);
-        let empty = KeySample::of([(Vec::new(), 0)].into_iter(), 1000);
+        let empty = KeySample::from_keys([(Vec::new(), 0)].into_iter(), 1000);
         assert!(empty.follows().is_none() && !empty.follows_neither());
     }
 }

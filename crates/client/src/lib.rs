@@ -14,9 +14,6 @@
 //! | How does the console act as its user? | `on_behalf.rs` gives a connection that user's principal |
 //! | Where are the failures of a node's own requests recorded? | `own_failures.rs` |
 
-pub mod invocation;
-pub mod internal_produce;
-pub mod mirror;
 pub mod address;
 mod brokers;
 mod cluster;
@@ -31,10 +28,13 @@ mod first_answer;
 mod groups;
 mod identity;
 mod inter_node;
+pub mod internal_produce;
+pub mod invocation;
 pub mod json_escapes;
 pub mod key_sample;
 mod last_records;
 pub mod membership;
+pub mod mirror;
 mod node_links;
 mod notices;
 mod offsets;
@@ -57,7 +57,7 @@ pub mod usage_rows;
 mod waiting_node;
 
 pub use brokers::{Brokers, Lane};
-pub use cluster::{Client, PATIENCE, topic_name};
+pub use cluster::{Client, TIMEOUT, topic_name};
 pub use config::{ClientConfig, ConfigFileError};
 pub use connection::SOFTWARE_NAME;
 pub use connection::{Connection, Reply};

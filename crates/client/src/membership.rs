@@ -11,10 +11,13 @@ use ottla_protocol::kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use ottla_protocol::messages::consumer_protocol_assignment::TopicPartition as AssignedTopic;
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use ottla_protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest};
+use ottla_protocol::messages::{
+    ConsumerProtocolAssignment, ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupRequest,
+    JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
+};
 use ottla_runtime::computation::in_order::InOrder;
 
-use super::cluster::{Client, PATIENCE, topic_name};
+use super::cluster::{Client, TIMEOUT, topic_name};
 use super::error::{ClientError, check};
 use super::groups::{GroupMember, group_id};
 use super::retry::Retry;
@@ -100,7 +103,7 @@ impl<'a> Membership<'a> {
     /// # Errors
     /// See [`Self::join`].
     pub async fn rejoin(&mut self) -> Result<(), ClientError> {
-        let mut retry = Retry::within(PATIENCE);
+        let mut retry = Retry::within(TIMEOUT);
         loop {
             match self.try_join().await {
                 Ok(()) => return Ok(()),
@@ -137,7 +140,7 @@ impl<'a> Membership<'a> {
             .with_protocol_type(StrBytes::from_static_str("consumer"))
             .with_protocols(vec![protocol]);
         let joined = coordinator
-            .send(&request, JOIN_VERSION, REBALANCE + PATIENCE)?
+            .send(&request, JOIN_VERSION, REBALANCE + TIMEOUT)?
             .await?;
         if !joined.member_id.is_empty() {
             self.member.id = joined.member_id.clone();
@@ -161,7 +164,7 @@ impl<'a> Membership<'a> {
             .with_member_id(self.member.id.clone())
             .with_assignments(assignments);
         let synced = coordinator
-            .send(&request, SYNC_VERSION, REBALANCE + PATIENCE)?
+            .send(&request, SYNC_VERSION, REBALANCE + TIMEOUT)?
             .await?;
         check(synced.error_code, None, &what)?;
         self.assigned = assigned_partitions(synced.assignment).into_iter().collect();
@@ -209,7 +212,7 @@ impl<'a> Membership<'a> {
             .with_group_id(group_id(&self.group))
             .with_generation_id(self.member.generation)
             .with_member_id(self.member.id.clone());
-        let outcome = Retry::within(PATIENCE).run(async || {
+        let outcome = Retry::within(TIMEOUT).run(async || {
             let coordinator = self.client.coordinator(&self.group).await?;
             let response = coordinator.call(&request, HEARTBEAT_VERSION).await?;
             check(response.error_code, None, format!("group {}", self.group))

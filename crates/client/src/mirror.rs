@@ -6,5 +6,5 @@ pub mod group_mismatch;
 pub mod new_mirrors;
 pub mod source_group;
 pub mod source_topic;
-pub mod topic_settings;
 pub mod state;
+pub mod topic_settings;

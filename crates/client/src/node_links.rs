@@ -5,14 +5,14 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ottla_config::Endpoint;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_status::OttlaStatusRequest;
 use ottla_protocol::messages::FetchRequest;
-use rustls::AlertDescription;
-use tokio::time::timeout;
-use ottla_config::Endpoint;
 use ottla_security::tls::{ClientTls, NodeClaim};
 use ottla_telemetry::problem::node_refusals::Obstacle;
+use rustls::AlertDescription;
+use tokio::time::timeout;
 
 use super::error::ConnectionFault;
 use super::own_failures::FailureLog;

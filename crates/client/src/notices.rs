@@ -6,8 +6,8 @@ use std::pin::{Pin, pin};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_config::Endpoint;
+use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_storage::lock::lock;
 
 use super::error::ClientError;

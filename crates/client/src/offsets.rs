@@ -5,15 +5,15 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_protocol::{ResponseError, deletion_fields};
 use ottla_protocol::declared::ottla_lag::OttlaLagRequest;
 use ottla_protocol::ids::{Offset, PartitionIndex, Timestamp, TopicPartition};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::{BrokerId, ListOffsetsRequest};
+use ottla_protocol::{ResponseError, deletion_fields};
 use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_runtime::computation::in_order::InOrder;
 
-use super::cluster::{Client, PATIENCE, topic_name};
+use super::cluster::{Client, TIMEOUT, topic_name};
 use super::connection::Connection;
 use super::error::{ClientError, check};
 use super::retry::Retry;
@@ -110,7 +110,7 @@ impl Client {
         &self,
         topics: &[String],
     ) -> Result<BTreeMap<TopicPartition, BrokerId>, ClientError> {
-        self.leaders_in(&Selection::of_topics(topics)).await
+        self.leaders_in(&Selection::from_topics(topics)).await
     }
 
     /// As [`Self::leaders`].
@@ -118,7 +118,7 @@ impl Client {
         &self,
         selection: &Selection,
     ) -> Result<BTreeMap<TopicPartition, BrokerId>, ClientError> {
-        Retry::within(PATIENCE)
+        Retry::within(TIMEOUT)
             .run(async || {
                 let mut leaders = BTreeMap::new();
                 for topic in self.metadata(Some(&selection.topics), false).await?.topics {
@@ -243,7 +243,8 @@ impl Client {
         topics: &[String],
         query: OffsetQuery,
     ) -> Result<BTreeMap<TopicPartition, Option<Offset>>, ClientError> {
-        self.offsets_in(&Selection::of_topics(topics), query).await
+        self.offsets_in(&Selection::from_topics(topics), query)
+            .await
     }
 
     /// As [`Self::offsets_of`].
@@ -252,7 +253,7 @@ impl Client {
         selection: &Selection,
         query: OffsetQuery,
     ) -> Result<BTreeMap<TopicPartition, Option<Offset>>, ClientError> {
-        Retry::within(PATIENCE)
+        Retry::within(TIMEOUT)
             .run(async || {
                 let leaders = self.leaders_in(selection).await?;
                 self.ask_leaders(&leaders, query).await
@@ -279,7 +280,7 @@ impl Client {
         topics: &[String],
         query: OffsetQuery,
     ) -> Result<BTreeMap<TopicPartition, Offset>, ClientError> {
-        let (mut offsets, mut retry) = (BTreeMap::new(), Retry::within(PATIENCE));
+        let (mut offsets, mut retry) = (BTreeMap::new(), Retry::within(TIMEOUT));
         let start = SystemClock.monotonic();
         loop {
             let mut leaders = self.current_leaders(topics).await?;
@@ -322,7 +323,7 @@ impl Client {
     ) -> Result<BTreeMap<TopicPartition, BrokerId>, ClientError> {
         let ask = async || self.metadata(Some(topics), false).await;
         let mut leaders = BTreeMap::new();
-        for topic in Retry::within(PATIENCE).run(ask).await?.topics {
+        for topic in Retry::within(TIMEOUT).run(ask).await?.topics {
             let name = topic.name.unwrap_or_default().0.to_string();
             let led = topic.partitions.iter();
             leaders.extend(led.filter(|one| one.leader_id.0 >= 0).map(|one| {

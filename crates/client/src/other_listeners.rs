@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::net::TcpStream;
-use tokio::time::timeout;
 use ottla_config::Endpoint;
 use ottla_telemetry::problem::{Kind, Problem, Subject, named};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 /// With fewer brokers, the others are no majority.
 const LEAST_BROKERS: usize = 3;

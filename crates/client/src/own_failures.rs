@@ -198,8 +198,8 @@ mod tests {
     use ottla_protocol::ids::Timestamp;
 
     use super::*;
-    use ottla_runtime::clock::ManualClock;
     use ottla_config::Endpoint;
+    use ottla_runtime::clock::ManualClock;
 
     const FETCH: Errand = Errand::Replication(BrokerId(1));
 

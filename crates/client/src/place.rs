@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use ottla_config::units;
 use ottla_protocol::ids::{Offset, Timestamp};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-use ottla_config::units;
 
 /// Where to begin or end reading, or where to set the offsets of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -169,8 +169,8 @@ impl<'a> Producer<'a> {
             retry.after(waiting).await?;
         };
         let selection = match only {
-            Some(index) => Selection::of_partitions([topic_partition(topic, index)].into()),
-            None => Selection::of_topics(&names),
+            Some(index) => Selection::from_partitions([topic_partition(topic, index)].into()),
+            None => Selection::from_topics(&names),
         };
         let count = count.max(client.leaders_in(&selection).await?.len());
         let connection = client.any().await?;

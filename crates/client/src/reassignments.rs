@@ -14,7 +14,7 @@ use ottla_protocol::messages::{
     ListPartitionReassignmentsRequest,
 };
 
-use super::cluster::{Client, PATIENCE, topic_name};
+use super::cluster::{Client, TIMEOUT, topic_name};
 use super::error::{ClientError, check};
 use super::retry::Retry;
 
@@ -52,7 +52,7 @@ impl Client {
         let request = ListPartitionReassignmentsRequest::default()
             .with_topics(None)
             .with_timeout_ms(TIMEOUT_MS);
-        let response = Retry::within(PATIENCE)
+        let response = Retry::within(TIMEOUT)
             .run(async || {
                 let response = self.to_controller(&request, 0).await?;
                 let message = response.error_message.as_ref();

@@ -47,13 +47,13 @@ impl Side {
     }
 
     #[inline]
-    pub fn of<'a>(self, record: &Record<'a>) -> Option<&'a [u8]> {
+    pub fn bytes_in<'a>(self, record: &Record<'a>) -> Option<&'a [u8]> {
         [record.key, record.value][self as usize]
     }
 
     /// The schema that this part seems to name, and its payload.
     pub fn split<'a>(self, record: &Record<'a>) -> Option<(SchemaId, Cow<'a, [u8]>)> {
-        wire::split(self.of(record)?, self.header_of(record))
+        wire::split(self.bytes_in(record)?, self.header_of(record))
     }
 
     /// The value of the header that names its schema.
@@ -99,7 +99,7 @@ impl Decoded {
 
     /// The record with JSON in place of what could be decoded.
     pub fn shown<'a>(&'a self, record: &Record<'a>) -> Record<'a> {
-        let [key, value] = Side::BOTH.map(|side| self.json(side).or(side.of(record)));
+        let [key, value] = Side::BOTH.map(|side| self.json(side).or(side.bytes_in(record)));
         Record {
             key,
             value,

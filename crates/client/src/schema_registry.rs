@@ -10,13 +10,13 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, SERVER};
 use hyper::{Method, Request, Response};
+use ottla_config::Password;
 use ottla_schema::wire::SchemaId;
 use ottla_schema::{Code, Definition, Error, Schema, Subject};
+use ottla_security::tls::ClientTls;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde_json::Value;
 use url::Url;
-use ottla_config::Password;
-use ottla_security::tls::ClientTls;
 
 use super::schema_decoder::SchemaSource;
 use channel::{Channel, Failure, is_repeatable};

@@ -25,12 +25,12 @@ impl Selection {
     }
 
     /// All partitions of `topics`.
-    pub fn of_topics(topics: &[String]) -> Self {
+    pub fn from_topics(topics: &[String]) -> Self {
         Self::new(topics, BTreeSet::new())
     }
 
     /// Only these partitions.
-    pub fn of_partitions(partitions: BTreeSet<TopicPartition>) -> Self {
+    pub fn from_partitions(partitions: BTreeSet<TopicPartition>) -> Self {
         Self::new(&[], partitions)
     }
 

@@ -4,10 +4,10 @@ use std::io;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use tokio::net::TcpStream;
-use tokio::time::sleep;
 use ottla_config::Endpoint;
 use ottla_config::host_aliases::alias_of;
+use tokio::net::TcpStream;
+use tokio::time::sleep;
 
 /// How long an alias is tried alone. Some networks do not let a pod reach itself through a Service.
 const HEAD_START: Duration = Duration::from_secs(1);

@@ -6,9 +6,9 @@ use std::cell::RefCell;
 use std::pin::pin;
 use std::time::Duration;
 
+use ottla_config::Endpoint;
 use ottla_protocol::messages::ApiKey;
 use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_config::Endpoint;
 
 /// A shorter wait is normal, and is not reported.
 pub const QUIET: Duration = Duration::from_secs(2);

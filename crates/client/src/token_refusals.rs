@@ -6,11 +6,11 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use tokio::time::Instant;
 use ottla_storage::lock::lock;
+use tokio::time::Instant;
 
 /// Longer than a broker puts off the fetch of its keys, and shorter than commands go on trying.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The logins of all connections with the same settings.
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ impl TokenRefusals {
                 *state = State::RefusedSince(now);
                 true
             }
-            State::RefusedSince(first) => now < first + PATIENCE,
+            State::RefusedSince(first) => now < first + TIMEOUT,
         }
     }
 }
@@ -54,8 +54,8 @@ mod tests {
         assert!(!refusals.note_refused(now));
         for _ in 0..2 {
             refusals.note_accepted();
-            now += 10 * PATIENCE;
-            let times = [now, now + PATIENCE / 2, now + PATIENCE];
+            now += 10 * TIMEOUT;
+            let times = [now, now + TIMEOUT / 2, now + TIMEOUT];
             assert_eq!(
                 times.map(|at| refusals.note_refused(at)),
                 [true, true, false]

@@ -30,7 +30,7 @@ impl TopicRates {
     }
 
     /// Bytes per second.
-    pub fn of(&self, index: i32) -> f64 {
+    pub fn partition_rate(&self, index: i32) -> f64 {
         self.by_index.get(&index).copied().unwrap_or(0.0)
     }
 
@@ -39,7 +39,11 @@ impl TopicRates {
         let all = self.by_index.iter();
         let hot = all.filter(|(_, rate)| is_hot(**rate, self.total, partitions));
         let mut hot: Vec<_> = hot.map(|(index, _)| *index).collect();
-        hot.sort_by(|a, b| self.of(*b).total_cmp(&self.of(*a)).then(a.cmp(b)));
+        hot.sort_by(|a, b| {
+            self.partition_rate(*b)
+                .total_cmp(&self.partition_rate(*a))
+                .then(a.cmp(b))
+        });
         hot
     }
 
@@ -49,7 +53,7 @@ impl TopicRates {
         Some(format!(
             "Partition {index} is hot: it gets {:.0} % of the bytes that are written to the {partitions} partitions. \
              Look for a frequent key, or a producer that chooses this partition.",
-            100.0 * self.of(index) / self.total
+            100.0 * self.partition_rate(index) / self.total
         ))
     }
 }

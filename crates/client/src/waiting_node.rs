@@ -7,12 +7,12 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_config::Endpoint;
 use ottla_protocol::api::{decode_response, encode_request};
 use ottla_protocol::declared::ottla_health::OttlaHealthRequest;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use ottla_config::Endpoint;
 
 use super::SOFTWARE_NAME;
 

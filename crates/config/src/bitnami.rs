@@ -162,7 +162,8 @@ impl Bitnami<'_> {
             let text = format!(
                 "as in Bitnami's image, clients of SSL listeners need a certificate, unless {CLIENT_AUTH} is none or requested"
             );
-            self.findings.push(Finding::of_whole(Verdict::Note, text));
+            self.findings
+                .push(Finding::for_whole_config(Verdict::Note, text));
         }
     }
 
@@ -210,7 +211,7 @@ impl Bitnami<'_> {
                 self.refuse(variable, "that listener has no TLS");
                 continue;
             }
-            let mut of_controllers = listeners.of_controllers().iter();
+            let mut of_controllers = listeners.controller_listeners().iter();
             let of_controllers = of_controllers.find(|one| Some(one.name.as_str()) == named);
             if let Some(listener) = of_controllers.filter(|_| value == "required") {
                 // `unapplied.rs` refuses the key if this node opens the listener.
@@ -388,29 +389,30 @@ impl Bitnami<'_> {
         for listener in listeners.all.iter().filter(|one| one.protocol.uses_sasl()) {
             let name = &listener.name;
             // Who the clients are, and as whom and how this node logs in at others.
-            let (clients, own, key, variable) = if listeners.of_controllers().contains(listener) {
-                (
-                    &[][..],
-                    controller.as_ref(),
-                    "sasl.mechanism.controller.protocol",
-                    CONTROLLER_LOGIN[1],
-                )
-            } else {
-                let own = broker
-                    .as_ref()
-                    .filter(|_| name.eq_ignore_ascii_case(&inter_broker));
-                let variable = if users.is_empty() {
-                    BROKER_LOGIN[1]
+            let (clients, own, key, variable) =
+                if listeners.controller_listeners().contains(listener) {
+                    (
+                        &[][..],
+                        controller.as_ref(),
+                        "sasl.mechanism.controller.protocol",
+                        CONTROLLER_LOGIN[1],
+                    )
                 } else {
-                    PASSWORDS
+                    let own = broker
+                        .as_ref()
+                        .filter(|_| name.eq_ignore_ascii_case(&inter_broker));
+                    let variable = if users.is_empty() {
+                        BROKER_LOGIN[1]
+                    } else {
+                        PASSWORDS
+                    };
+                    (
+                        &users[..],
+                        own,
+                        "sasl.mechanism.inter.broker.protocol",
+                        variable,
+                    )
                 };
-                (
-                    &users[..],
-                    own,
-                    "sasl.mechanism.inter.broker.protocol",
-                    variable,
-                )
-            };
             let own_mechanism = self.text(key).unwrap_or_default();
             let enabled = self.text(&prefixed(name, key_name!("sasl.enabled.mechanisms")));
             let enabled = enabled
@@ -463,7 +465,7 @@ impl Bitnami<'_> {
         let Some(mechanism) = self.text(key_name!("sasl.mechanism.controller.protocol")) else {
             return;
         };
-        let listeners = self.listeners.of_controllers().iter();
+        let listeners = self.listeners.controller_listeners().iter();
         for listener in listeners.filter(|one| one.protocol.uses_sasl()) {
             let key = prefixed(&listener.name, key_name!("sasl.enabled.mechanisms"));
             self.fill(&key, &mechanism, IMAGE);

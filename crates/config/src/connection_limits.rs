@@ -62,7 +62,7 @@ impl ConnectionLimits {
     }
 
     /// For the listener called `name`.
-    pub fn of_listener(&self, name: &str) -> usize {
+    pub fn for_listener(&self, name: &str) -> usize {
         self.of_listener.get(name).copied().unwrap_or(self.max)
     }
 
@@ -82,7 +82,7 @@ impl ConnectionLimits {
     }
 
     /// For a client address. IPv4 addresses must not be in their IPv6-mapped form.
-    pub fn of_ip(&self, ip: IpAddr) -> usize {
+    pub fn for_ip(&self, ip: IpAddr) -> usize {
         self.of_ip.get(&ip).copied().unwrap_or(self.per_ip)
     }
 }
@@ -128,13 +128,13 @@ mod tests {
                 .collect();
             ConnectionLimits::new(&Layers {
                 cluster: &dynamic,
-                ..Layers::of(&fixed)
+                ..Layers::from_config(&fixed)
             })
         };
         let two = "PLAINTEXT://:9092,OUTSIDE://:9093";
         let fixed = limits(two, &[]);
-        assert_eq!((fixed.max, fixed.of_listener("OUTSIDE")), (100, 7));
-        assert_eq!(fixed.of_listener("PLAINTEXT"), 100);
+        assert_eq!((fixed.max, fixed.for_listener("OUTSIDE")), (100, 7));
+        assert_eq!(fixed.for_listener("PLAINTEXT"), 100);
         assert!(fixed.is_protected("PLAINTEXT") && !fixed.is_protected("OUTSIDE"));
         let changed = limits(
             two,
@@ -143,7 +143,7 @@ mod tests {
                 ("listener.name.outside.max.connections", "9"),
             ],
         );
-        assert_eq!((changed.max, changed.of_listener("OUTSIDE")), (50, 9));
+        assert_eq!((changed.max, changed.for_listener("OUTSIDE")), (50, 9));
         // A single listener needs no protection.
         assert!(!limits("PLAINTEXT://:9092", &[]).is_protected("PLAINTEXT"));
     }

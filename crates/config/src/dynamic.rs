@@ -73,7 +73,7 @@ pub struct Layers<'a> {
 
 impl<'a> Layers<'a> {
     /// Without dynamic configs.
-    pub fn of(fixed: &'a BrokerConfig) -> Self {
+    pub fn from_config(fixed: &'a BrokerConfig) -> Self {
         Self {
             topic: &(),
             broker: &(),
@@ -378,7 +378,8 @@ fn synonym(key: &Key, name: &'static str, text: &str, source: ConfigSource) -> C
 /// `INVALID_REQUEST`. `cluster_default` is true if the value is for all brokers instead of one.
 pub fn validate_broker_value(name: &str, text: &str, cluster_default: bool) -> Result<(), String> {
     let key = super::key(name).ok_or_else(|| {
-        let near = did_you_mean(name).map_or(String::new(), |near| format!(" (did you mean {near}?)"));
+        let near =
+            did_you_mean(name).map_or(String::new(), |near| format!(" (did you mean {near}?)"));
         format!("Unknown broker config name: {name}{near}")
     })?;
     check_update_mode(key, name, cluster_default)?;

@@ -230,7 +230,7 @@ pub fn validate_group(
 fn layers<'a>(overrides: &'a BTreeMap<String, String>, fixed: &'a BrokerConfig) -> Layers<'a> {
     Layers {
         topic: overrides,
-        ..Layers::of(fixed)
+        ..Layers::from_config(fixed)
     }
 }
 

@@ -114,7 +114,7 @@ mod tests {
         let stored = std::collections::BTreeMap::from([(name.to_owned(), "required".to_owned())]);
         let layers = Layers {
             broker: &stored,
-            ..Layers::of(&fixed)
+            ..Layers::from_config(&fixed)
         };
         let described = describe_broker(key(name).unwrap(), &layers);
         assert_eq!(described.value.as_deref(), Some("none"));

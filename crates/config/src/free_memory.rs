@@ -17,12 +17,12 @@ pub fn is_scarce(read: &dyn Fn(&Path) -> Option<String>) -> bool {
         let used = read(&limit.usage_file)?.trim().parse().ok()?;
         Some((limit.bytes.saturating_sub(used), limit.bytes))
     });
-    let mut all = of_machine(read).into_iter().chain(of_groups);
+    let mut all = machine_memory(read).into_iter().chain(of_groups);
     all.any(|(free, total)| free < ALWAYS_ENOUGH.min(total / 8))
 }
 
 /// Free and total bytes.
-pub(super) fn of_machine(read: &dyn Fn(&Path) -> Option<String>) -> Option<(u64, u64)> {
+pub(super) fn machine_memory(read: &dyn Fn(&Path) -> Option<String>) -> Option<(u64, u64)> {
     let text = read(Path::new("/proc/meminfo"))?;
     let bytes = |name: &str| {
         let value = text.lines().find_map(|line| line.strip_prefix(name))?;

@@ -29,7 +29,7 @@ pub struct HealingSettings {
 
 impl HealingSettings {
     /// The dynamic configs of a single broker do not count, because another node can become the controller.
-    pub fn of(layers: &Layers<'_>) -> Self {
+    pub fn from_layers(layers: &Layers<'_>) -> Self {
         let layers = Layers {
             broker: &(),
             ..*layers
@@ -59,5 +59,5 @@ impl HealingSettings {
 /// How many bytes a second a broker fetches for replicas that are moving to it. `None` if that has no limit.
 pub fn copy_rate(layers: &Layers<'_>) -> Option<i64> {
     let rate = broker_number(key_name!("ottla.heal.bytes.per.second"), layers);
-    (rate > 0 && HealingSettings::of(layers).is_on()).then_some(rate)
+    (rate > 0 && HealingSettings::from_layers(layers).is_on()).then_some(rate)
 }

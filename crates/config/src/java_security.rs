@@ -99,7 +99,7 @@ fn reason(name: &str, value: &str, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>) 
     }
     let has = |words: &[&str]| words.iter().any(|word| lower_case.contains(word));
     let advice = match name {
-        "java.security.properties" => return of_security_file(value, read),
+        "java.security.properties" => return security_file_warning(value, read),
         "java.security.manager" if ["allow", "disallow"].contains(&value) => return None,
         // Nothing older than TLS 1.2 is spoken.
         _ if has(&[".protocols"]) && value.contains("TLSv1.2") => return None,
@@ -119,7 +119,10 @@ fn reason(name: &str, value: &str, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>) 
 }
 
 /// A file of security properties often has no more than the times for which host names are cached.
-fn of_security_file(value: &str, read: &dyn Fn(&Path) -> io::Result<Vec<u8>>) -> Option<String> {
+fn security_file_warning(
+    value: &str,
+    read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
+) -> Option<String> {
     let path = value.trim_start_matches('=').trim_start_matches("file:");
     let bytes = read(Path::new(path)).map_err(|error| error.to_string());
     let entries = match bytes

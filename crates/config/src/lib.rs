@@ -463,7 +463,7 @@ impl BrokerConfig {
 
     /// The configuration of a topic that has no configs of its own.
     pub fn topic_defaults(&self) -> TopicConfig {
-        dynamic::topic_config(&dynamic::Layers::of(self))
+        dynamic::topic_config(&dynamic::Layers::from_config(self))
     }
 
     /// Errors for values that are valid by themselves but not together, one line each.

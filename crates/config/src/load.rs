@@ -24,8 +24,8 @@ use super::siblings::{CONTROLLER_LISTENER, SiblingSigns};
 use super::supplements::Supplements;
 use super::value::Value;
 use super::{
-    BrokerConfig, ConfigError, Origin, Setting, SystemProperties, default_listeners,
-    environment, host_aliases, key, memory_budget, mounts, pitfalls, protection, units, voter_list,
+    BrokerConfig, ConfigError, Origin, Setting, SystemProperties, default_listeners, environment,
+    host_aliases, key, memory_budget, mounts, pitfalls, protection, units, voter_list,
 };
 use crate::key_name;
 
@@ -76,7 +76,9 @@ fn load_node(input: &Input<'_>, skips_logins: bool) -> (Report, Result<BrokerCon
                 "{reason} asks for several brokers, so this node opens its controller listener for them; \
                  {CONTROLLER_LISTENER}=false makes a new node run alone"
             );
-            report.findings.push(Finding::of_whole(Verdict::Note, text));
+            report
+                .findings
+                .push(Finding::for_whole_config(Verdict::Note, text));
             (report, Ok(voter))
         }
         (_, Err(ConfigError(faults))) => {
@@ -86,7 +88,7 @@ fn load_node(input: &Input<'_>, skips_logins: bool) -> (Report, Result<BrokerCon
             );
             report
                 .findings
-                .push(Finding::of_whole(Verdict::Warning, text));
+                .push(Finding::for_whole_config(Verdict::Warning, text));
             (report, config)
         }
     }
@@ -134,11 +136,11 @@ fn load_with(
     );
     report
         .findings
-        .extend(note.map(|text| Finding::of_whole(Verdict::Note, text)));
+        .extend(note.map(|text| Finding::for_whole_config(Verdict::Note, text)));
     report.findings.extend(voter_list::complete(&mut settings));
     host_aliases::advertise(input, &mut settings);
     memory_budget::complete(input, &mut settings);
-    let listeners = NamedListeners::of(&settings);
+    let listeners = NamedListeners::from_settings(&settings);
     let mut supplements = match &listeners {
         Some(listeners) => {
             refuse_misplaced(&settings, listeners, &mut report);
@@ -161,7 +163,7 @@ fn load_with(
     supplements.mirror_sources = super::mirror_source::find(&texts, &mut report.findings);
     supplements.sibling_signs = SiblingSigns::find(input, texts.texts, &report);
     supplements.skips_logins = skips_logins;
-    supplements.state_dir = super::state_dir::of_user(input);
+    supplements.state_dir = super::state_dir::user_state_dir(input);
     let config = BrokerConfig::from_settings(settings, supplements);
     review(&config, listeners.as_ref(), texts.texts, &mut report);
     if report.fatal(input.strict).next().is_none() {
@@ -191,7 +193,7 @@ fn evaluate_all(
 ) -> BTreeMap<String, Setting> {
     let mut settings = BTreeMap::new();
     for entry in entries {
-        let pitfall = key(&entry.key).and_then(|key| pitfalls::of_text(key, &entry.text));
+        let pitfall = key(&entry.key).and_then(|key| pitfalls::text_warning(key, &entry.text));
         let evaluated = match (key(&entry.key), provider_faults.get(&*entry.key)) {
             (Some(key), _) => evaluate(entry, key, texts.input, texts.providers),
             (None, Some(fault)) => Err(fault.clone()),
@@ -251,20 +253,20 @@ fn review(
             if let Some(listeners) = listeners {
                 report
                     .findings
-                    .extend(super::unapplied::of_settings(config, listeners));
+                    .extend(super::unapplied::unapplied_findings(config, listeners));
             }
             let listeners = config.listeners.warnings().into_iter();
             report
                 .findings
-                .extend(listeners.map(|text| Finding::of_whole(Verdict::Warning, text)));
-            report.findings.extend(pitfalls::of_settings(config));
+                .extend(listeners.map(|text| Finding::for_whole_config(Verdict::Warning, text)));
+            report.findings.extend(pitfalls::warnings(config));
             report.findings.extend(config.findings_of_siblings());
         }
         Err(error) => report.findings.extend(
             error
                 .0
                 .iter()
-                .map(|text| Finding::of_whole(Verdict::Invalid, text.clone())),
+                .map(|text| Finding::for_whole_config(Verdict::Invalid, text.clone())),
         ),
     }
 }
@@ -421,7 +423,7 @@ fn file_entries(path: &Path, bytes: &[u8], report: &mut Report) -> Vec<Entry> {
         let text = format!("{} contains no keys: the defaults are used", path.display());
         report
             .findings
-            .push(Finding::of_whole(Verdict::Warning, text));
+            .push(Finding::for_whole_config(Verdict::Warning, text));
     }
     let entry = |property: properties::Property| Entry {
         key: property.key,

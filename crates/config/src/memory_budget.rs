@@ -52,7 +52,8 @@ pub(super) fn complete(input: &Input<'_>, settings: &mut Settings) {
         let bytes = (input.read)(path).ok()?;
         Some(String::from_utf8_lossy(&bytes).into_owned())
     };
-    let of_machine = || free_memory::of_machine(&read).map(|(_, total)| (total / 2, OF_MACHINE));
+    let of_machine =
+        || free_memory::machine_memory(&read).map(|(_, total)| (total / 2, OF_MACHINE));
     let of_group =
         control_group::memory_limit(&read).map(|it| (it, Origin::Derived("the control group")));
     if let Some((bytes, origin)) = of_group.or_else(of_machine) {

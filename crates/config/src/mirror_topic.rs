@@ -99,7 +99,7 @@ pub struct Mirror {
 
 impl Mirror {
     /// `None` if a topic with these configs of its own is no mirror.
-    pub fn of(configs: &BTreeMap<String, String>) -> Option<Self> {
+    pub fn from_configs(configs: &BTreeMap<String, String>) -> Option<Self> {
         configs.get(SOURCE)?;
         let mut stored = MirrorConfigs::default();
         for key in KEYS {
@@ -189,7 +189,7 @@ mod tests {
                 .map(|(key, text)| ((*key).to_owned(), text.clone()))
                 .collect()
         };
-        let mirror = Mirror::of(&configs(&all)).unwrap();
+        let mirror = Mirror::from_configs(&configs(&all)).unwrap();
         assert_eq!((mirror.origin, mirror.diverged), (origin, [1, 3].into()));
         assert_eq!(validate("orders", &configs(&all)), Ok(()));
         assert!(validate("__consumer_offsets", &configs(&all)).is_err());

@@ -12,14 +12,14 @@ pub const OF_APACHE: &str = "/mnt/shared/config";
 const BITNAMI_COPIES: &str = "/opt/bitnami/kafka/config";
 
 /// The directory that is mounted for Bitnami's image; `variable` returns the value of a variable.
-pub fn of_bitnami(variable: &dyn Fn(&str) -> Option<String>) -> String {
+pub fn bitnami_path(variable: &dyn Fn(&str) -> Option<String>) -> String {
     let dir = variable("KAFKA_MOUNTED_CONF_DIR").filter(|dir| !dir.is_empty());
     dir.unwrap_or_else(|| "/bitnami/kafka/config".to_owned())
 }
 
 /// The path of the file `name` in one of the two directories of Bitnami's image.
 pub(super) fn find_for_bitnami(name: &str, input: &Input<'_>) -> Option<String> {
-    let mounted = of_bitnami(&|name| input.variable(name));
+    let mounted = bitnami_path(&|name| input.variable(name));
     let mut paths = [&*mounted, BITNAMI_COPIES]
         .into_iter()
         .map(|dir| format!("{dir}/{name}"));
@@ -29,7 +29,7 @@ pub(super) fn find_for_bitnami(name: &str, input: &Input<'_>) -> Option<String> 
 /// The mounted file of which `path` would be the copy, if there is nothing at `path` itself.
 pub(super) fn original(path: &str, input: &Input<'_>) -> Option<String> {
     let dirs = [
-        (BITNAMI_COPIES, of_bitnami(&|name| input.variable(name))),
+        (BITNAMI_COPIES, bitnami_path(&|name| input.variable(name))),
         ("/opt/kafka/config", OF_APACHE.to_owned()),
     ];
     let mounted = dirs.iter().find_map(|(copies, mounted)| {

@@ -13,7 +13,7 @@ pub(super) struct NamedListeners {
 
 impl NamedListeners {
     /// `None` if the listeners are invalid.
-    pub(super) fn of(settings: &Settings) -> Option<Self> {
+    pub(super) fn from_settings(settings: &Settings) -> Option<Self> {
         let (mut network, mut quorum) = (NetworkSettings::default(), QuorumSettings::default());
         for (name, setting) in settings {
             network.assign(name, Some(&setting.value));
@@ -42,7 +42,7 @@ impl NamedListeners {
         &self.all[..self.for_clients]
     }
 
-    pub(super) fn of_controllers(&self) -> &[NodeListener] {
+    pub(super) fn controller_listeners(&self) -> &[NodeListener] {
         &self.all[self.for_clients..]
     }
 

@@ -9,7 +9,7 @@ use super::{BrokerConfig, HTTP_LISTENER, Listener, Origin, SaslMechanism, Securi
 use crate::key_name;
 
 /// A warning about the text of a value. Passwords are not checked, as they can contain anything.
-pub(super) fn of_text(key: &Key, text: &str) -> Option<&'static str> {
+pub(super) fn text_warning(key: &Key, text: &str) -> Option<&'static str> {
     let is_quoted = |item: &str| {
         let item = item.trim();
         let is_in =
@@ -48,7 +48,7 @@ impl BrokerConfig {
 }
 
 /// Warnings about settings that will cause errors later.
-pub(super) fn of_settings(config: &BrokerConfig) -> Vec<Finding> {
+pub(super) fn warnings(config: &BrokerConfig) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut warn = |key: &str, message| {
         found.push(Finding {
@@ -193,7 +193,7 @@ mod tests {
             ("controller.listener.names", "CONTROLLER"),
             ("default.replication.factor", "3"),
         ]);
-        assert!(of_settings(&config.unwrap()).is_empty());
+        assert!(warnings(&config.unwrap()).is_empty());
     }
 
     #[test]
@@ -210,7 +210,7 @@ mod tests {
             ("log.dirs", "\"", None),
             ("ssl.key.password", "\"a # b\"", None),
         ] {
-            let found = of_text(key(name).unwrap(), text);
+            let found = text_warning(key(name).unwrap(), text);
             let is_expected = match (found, word) {
                 (Some(found), Some(word)) => found.contains(word),
                 (found, word) => found.is_none() && word.is_none(),
@@ -223,7 +223,7 @@ mod tests {
     fn default_replication_factor_above_one_gives_a_warning() {
         let warnings = |overrides: &[(&str, &str)]| {
             let config = BrokerConfig::with_overrides(overrides.iter().copied()).unwrap();
-            of_settings(&config).len()
+            warnings(&config).len()
         };
         let three = ("default.replication.factor", "3");
         assert_eq!(warnings(&[]), 0);

@@ -67,7 +67,7 @@ pub struct Finding {
 
 impl Finding {
     /// A finding about several keys.
-    pub(super) fn of_whole(verdict: Verdict, message: String) -> Self {
+    pub(super) fn for_whole_config(verdict: Verdict, message: String) -> Self {
         Self {
             key: String::new(),
             origin: None,

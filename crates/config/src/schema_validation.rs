@@ -68,7 +68,7 @@ const STRATEGY_KEYS: [[&str; 2]; 2] = [
 pub type SchemaValidation = [Option<SubjectStrategy>; 2];
 
 /// What a topic with these configs of its own checks. `None` if nothing.
-pub fn of(configs: &BTreeMap<String, String>) -> Option<SchemaValidation> {
+pub fn topic_validation(configs: &BTreeMap<String, String>) -> Option<SchemaValidation> {
     let parts = [0, 1].map(|part| {
         let is_on = SWITCHES[part].iter().any(|key| is_true(configs, key));
         is_on.then(|| {

@@ -206,7 +206,7 @@ impl BrokerConfig {
         } else {
             self.warning_of_siblings()?
         };
-        Some(Finding::of_whole(Verdict::Warning, text))
+        Some(Finding::for_whole_config(Verdict::Warning, text))
     }
 
     fn is_further_pod(&self) -> bool {

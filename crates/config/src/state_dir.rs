@@ -7,7 +7,7 @@ use super::{BrokerConfig, Origin};
 use crate::key_name;
 
 /// The user's directory for such state, by the XDG Base Directory Specification. A container has none that outlives it.
-pub(super) fn of_user(input: &Input<'_>) -> Option<PathBuf> {
+pub(super) fn user_state_dir(input: &Input<'_>) -> Option<PathBuf> {
     let path = |name| Some(PathBuf::from(input.variable(name)?)).filter(|it| it.is_absolute());
     let base = path("XDG_STATE_HOME").or_else(|| Some(path("HOME")?.join(".local/state")))?;
     let is_container = input.variable("OTTLA_IN_CONTAINER").as_deref() == Some("true");

@@ -103,7 +103,7 @@ fn stray_sections(file: &JaasFile, listeners: &NamedListeners) -> Vec<Finding> {
             "rejected: nothing reads the section {section} in the file of {property}; a listener's section is \
              NAME.KafkaServer, and the names are {names}"
         );
-        Finding::of_whole(Verdict::Unsafe, text)
+        Finding::for_whole_config(Verdict::Unsafe, text)
     });
     stray.collect()
 }

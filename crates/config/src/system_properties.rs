@@ -54,7 +54,7 @@ impl SystemProperties {
                 properties.insert(key.to_owned(), (name, Password::new(value.to_owned())));
             }
         }
-        let of_strimzi = strimzi_options::of_variables(variable);
+        let of_strimzi = strimzi_options::options_from_variables(variable);
         Self {
             properties,
             strimzi_variables: (of_strimzi.map(|(name, text)| (name, Password::new(text))))
@@ -68,7 +68,7 @@ impl SystemProperties {
     }
 
     /// An option of Strimzi's library, from its property or else its variable.
-    pub(super) fn of_strimzi(&self, option: &str) -> Option<&str> {
+    pub(super) fn strimzi_option(&self, option: &str) -> Option<&str> {
         let of_variable = || Some(self.strimzi_variables.get(option)?.reveal());
         self.get(option).or_else(of_variable)
     }

@@ -25,7 +25,7 @@ struct Limits {
 }
 
 impl Limits {
-    fn of(unit: &'static str, layers: &Layers<'_>) -> Self {
+    fn from_layers(unit: &'static str, layers: &Layers<'_>) -> Self {
         let number = |name: &str| value(&format!("{name}.{unit}"), layers)?.as_i64();
         Self {
             unit,
@@ -96,7 +96,10 @@ fn is_true(name: &str, layers: &Layers<'_>) -> bool {
 
 /// What the tier does with a topic. `retention` is that of its logs.
 pub fn policy(is_tiered: bool, retention: Retention, layers: &Layers<'_>) -> Policy {
-    let (ms, bytes) = (Limits::of("ms", layers), Limits::of("bytes", layers));
+    let (ms, bytes) = (
+        Limits::from_layers("ms", layers),
+        Limits::from_layers("bytes", layers),
+    );
     Policy {
         is_tiered,
         is_copy_disabled: is_true(key_name!("remote.log.copy.disable"), layers),
@@ -134,7 +137,7 @@ pub fn validate_change(
                     empty list."
             .into());
     }
-    let limits = ["bytes", "ms"].map(|unit| Limits::of(unit, layers));
+    let limits = ["bytes", "ms"].map(|unit| Limits::from_layers(unit, layers));
     limits.iter().try_for_each(Limits::check_local)?;
     limits.iter().try_for_each(Limits::check_copy_lag)?;
     match is_true(key_name!("remote.log.copy.disable"), layers) {
@@ -158,7 +161,7 @@ mod tests {
             let own: BTreeMap<String, String> = pairs.map(|(k, v)| (k.into(), v.into())).collect();
             let layers = Layers {
                 topic: &own,
-                ..Layers::of(broker)
+                ..Layers::from_config(broker)
             };
             validate_change(&BTreeMap::new(), &own, &layers)
         };

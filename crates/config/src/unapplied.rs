@@ -10,7 +10,10 @@ const CLIENT_AUTH: &str = "ssl.client.auth";
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 
 /// One finding for each such setting.
-pub(super) fn of_settings(config: &BrokerConfig, listeners: &NamedListeners) -> Vec<Finding> {
+pub(super) fn unapplied_findings(
+    config: &BrokerConfig,
+    listeners: &NamedListeners,
+) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut report = |key: &str, is_authenticated: bool, reason: String| {
         let (verdict, message) = match is_authenticated {

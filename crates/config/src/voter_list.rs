@@ -67,7 +67,7 @@ pub(super) fn complete(settings: &mut Settings) -> Vec<Finding> {
 }
 
 fn note(text: String) -> Finding {
-    Finding::of_whole(Verdict::Note, text)
+    Finding::for_whole_config(Verdict::Note, text)
 }
 
 /// The entries of `listeners`, or its default.
@@ -114,7 +114,7 @@ fn add_controller_listener(settings: &mut Settings, own: &Endpoint) -> Option<Fi
                 name(&entries[0]),
                 first.port
             );
-            return Some(Finding::of_whole(Verdict::Invalid, text));
+            return Some(Finding::for_whole_config(Verdict::Invalid, text));
         }
     };
     let port = own.port;

@@ -23,12 +23,12 @@ mod elect_by_logs;
 mod elect_leaders;
 mod fencing;
 mod heartbeat_manager;
+mod liveness;
 mod log_comparison;
 mod node_limits;
 mod partition_change;
 mod periodic_elections;
 mod placement;
-mod presence;
 mod producer_ids;
 mod quorum;
 mod reconcile_partitions;
@@ -43,15 +43,15 @@ mod unregister_broker;
 mod unregister_controller;
 mod update_features;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{BrokerId, Offset, Timestamp};
-use uuid::Uuid;
-use ottla_metadata::image::MetadataImage;
-use ottla_metadata::record::MetadataRecord;
 use ottla_config::BrokerConfig;
 use ottla_config::dynamic::{Layers, Overrides};
 use ottla_metadata::api_error::ApiError;
 use ottla_metadata::controller_client::{ControllerRequest, ControllerResponse};
+use ottla_metadata::image::MetadataImage;
+use ottla_metadata::record::MetadataRecord;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{BrokerId, Offset, Timestamp};
+use uuid::Uuid;
 
 pub use acls::{failed_creations, failed_deletions};
 pub use alter_client_quotas::failed_alterations;
@@ -94,8 +94,6 @@ impl<R> Decision<R> {
     }
 }
 
-
-
 /// What the controller bases its decisions on.
 #[derive(Clone, Copy)]
 pub struct Controller<'a> {
@@ -119,35 +117,89 @@ impl Controller<'_> {
     /// Decide on a request.
     pub fn decide(&self, request: ControllerRequest) -> Decision<ControllerResponse> {
         match request {
-ControllerRequest::CreateTopics(request) => self.create_topics(&request).map(ControllerResponse::CreateTopics),
-ControllerRequest::DeleteTopics(request, version) => self.delete_topics(&request, version).map(ControllerResponse::DeleteTopics),
-ControllerRequest::UndeleteTopic(topic, validate_only) => self.undelete_topic(&topic, validate_only).map(ControllerResponse::UndeleteTopic),
-ControllerRequest::CreatePartitions(request) => self.create_partitions(&request).map(ControllerResponse::CreatePartitions),
-ControllerRequest::UpdateFeatures(request, version) => self.update_features(&request, version).map(ControllerResponse::UpdateFeatures),
-ControllerRequest::AllocateProducerIds(request) => self.allocate_producer_ids(&request).map(ControllerResponse::AllocateProducerIds),
-ControllerRequest::IncrementalAlterConfigs(request) => self.incremental_alter_configs(&request).map(ControllerResponse::IncrementalAlterConfigs),
-ControllerRequest::AlterConfigs(request) => self.alter_configs(&request).map(ControllerResponse::AlterConfigs),
-ControllerRequest::AlterClientQuotas(request) => self.alter_client_quotas(&request).map(ControllerResponse::AlterClientQuotas),
-ControllerRequest::AlterUserScramCredentials(request) => self.alter_user_scram_credentials(&request).map(ControllerResponse::AlterUserScramCredentials),
-ControllerRequest::CreateAcls(request) => self.create_acls(&request).map(ControllerResponse::CreateAcls),
-ControllerRequest::DeleteAcls(request, version) => self.delete_acls(&request, version).map(ControllerResponse::DeleteAcls),
-ControllerRequest::CreateDelegationToken(request, requester) => self.create_delegation_token(&request, &requester).map(ControllerResponse::CreateDelegationToken),
-ControllerRequest::RenewDelegationToken(request, renewer) => self.renew_delegation_token(&request, &renewer).map(ControllerResponse::RenewDelegationToken),
-ControllerRequest::ExpireDelegationToken(request, renewer) => self.expire_delegation_token(&request, &renewer).map(ControllerResponse::ExpireDelegationToken),
-ControllerRequest::RemoveExpiredDelegationTokens() => self.remove_expired_delegation_tokens().map(ControllerResponse::RemoveExpiredDelegationTokens),
-ControllerRequest::UnregisterBroker(request) => self.unregister_broker(&request).map(ControllerResponse::UnregisterBroker),
-ControllerRequest::UnregisterController(request) => self.unregister_controller(&request).map(ControllerResponse::UnregisterController),
-ControllerRequest::AlterPartition(request) => self.alter_partition(&request).map(ControllerResponse::AlterPartition),
-ControllerRequest::AssignReplicasToDirs(request) => self.assign_replicas_to_dirs(&request).map(ControllerResponse::AssignReplicasToDirs),
-ControllerRequest::ElectLeaders(request) => self.elect_leaders(&request, None).map(ControllerResponse::ElectLeaders),
-ControllerRequest::AlterPartitionReassignments(request) => self.alter_partition_reassignments(&request).map(ControllerResponse::AlterPartitionReassignments),
-ControllerRequest::ListPartitionReassignments(request) => self.list_partition_reassignments(&request).map(ControllerResponse::ListPartitionReassignments),
-ControllerRequest::DescribeQuorum(request, version) => self.describe_quorum(&request, version).map(ControllerResponse::DescribeQuorum),
-ControllerRequest::AddRaftVoter(request) => self.add_raft_voter(&request).map(ControllerResponse::AddRaftVoter),
-ControllerRequest::RemoveRaftVoter(request) => self.remove_raft_voter(&request).map(ControllerResponse::RemoveRaftVoter),
-ControllerRequest::ShutDownBroker(broker) => self.shut_down_broker(broker).map(ControllerResponse::ShutDownBroker),
-}
-}
+            ControllerRequest::CreateTopics(request) => self
+                .create_topics(&request)
+                .map(ControllerResponse::CreateTopics),
+            ControllerRequest::DeleteTopics(request, version) => self
+                .delete_topics(&request, version)
+                .map(ControllerResponse::DeleteTopics),
+            ControllerRequest::UndeleteTopic(topic, validate_only) => self
+                .undelete_topic(&topic, validate_only)
+                .map(ControllerResponse::UndeleteTopic),
+            ControllerRequest::CreatePartitions(request) => self
+                .create_partitions(&request)
+                .map(ControllerResponse::CreatePartitions),
+            ControllerRequest::UpdateFeatures(request, version) => self
+                .update_features(&request, version)
+                .map(ControllerResponse::UpdateFeatures),
+            ControllerRequest::AllocateProducerIds(request) => self
+                .allocate_producer_ids(&request)
+                .map(ControllerResponse::AllocateProducerIds),
+            ControllerRequest::IncrementalAlterConfigs(request) => self
+                .incremental_alter_configs(&request)
+                .map(ControllerResponse::IncrementalAlterConfigs),
+            ControllerRequest::AlterConfigs(request) => self
+                .alter_configs(&request)
+                .map(ControllerResponse::AlterConfigs),
+            ControllerRequest::AlterClientQuotas(request) => self
+                .alter_client_quotas(&request)
+                .map(ControllerResponse::AlterClientQuotas),
+            ControllerRequest::AlterUserScramCredentials(request) => self
+                .alter_user_scram_credentials(&request)
+                .map(ControllerResponse::AlterUserScramCredentials),
+            ControllerRequest::CreateAcls(request) => self
+                .create_acls(&request)
+                .map(ControllerResponse::CreateAcls),
+            ControllerRequest::DeleteAcls(request, version) => self
+                .delete_acls(&request, version)
+                .map(ControllerResponse::DeleteAcls),
+            ControllerRequest::CreateDelegationToken(request, requester) => self
+                .create_delegation_token(&request, &requester)
+                .map(ControllerResponse::CreateDelegationToken),
+            ControllerRequest::RenewDelegationToken(request, renewer) => self
+                .renew_delegation_token(&request, &renewer)
+                .map(ControllerResponse::RenewDelegationToken),
+            ControllerRequest::ExpireDelegationToken(request, renewer) => self
+                .expire_delegation_token(&request, &renewer)
+                .map(ControllerResponse::ExpireDelegationToken),
+            ControllerRequest::RemoveExpiredDelegationTokens() => self
+                .remove_expired_delegation_tokens()
+                .map(ControllerResponse::RemoveExpiredDelegationTokens),
+            ControllerRequest::UnregisterBroker(request) => self
+                .unregister_broker(&request)
+                .map(ControllerResponse::UnregisterBroker),
+            ControllerRequest::UnregisterController(request) => self
+                .unregister_controller(&request)
+                .map(ControllerResponse::UnregisterController),
+            ControllerRequest::AlterPartition(request) => self
+                .alter_partition(&request)
+                .map(ControllerResponse::AlterPartition),
+            ControllerRequest::AssignReplicasToDirs(request) => self
+                .assign_replicas_to_dirs(&request)
+                .map(ControllerResponse::AssignReplicasToDirs),
+            ControllerRequest::ElectLeaders(request) => self
+                .elect_leaders(&request, None)
+                .map(ControllerResponse::ElectLeaders),
+            ControllerRequest::AlterPartitionReassignments(request) => self
+                .alter_partition_reassignments(&request)
+                .map(ControllerResponse::AlterPartitionReassignments),
+            ControllerRequest::ListPartitionReassignments(request) => self
+                .list_partition_reassignments(&request)
+                .map(ControllerResponse::ListPartitionReassignments),
+            ControllerRequest::DescribeQuorum(request, version) => self
+                .describe_quorum(&request, version)
+                .map(ControllerResponse::DescribeQuorum),
+            ControllerRequest::AddRaftVoter(request) => self
+                .add_raft_voter(&request)
+                .map(ControllerResponse::AddRaftVoter),
+            ControllerRequest::RemoveRaftVoter(request) => self
+                .remove_raft_voter(&request)
+                .map(ControllerResponse::RemoveRaftVoter),
+            ControllerRequest::ShutDownBroker(broker) => self
+                .shut_down_broker(broker)
+                .map(ControllerResponse::ShutDownBroker),
+        }
+    }
 
     /// The configuration layers for a topic with the given topic configs.
     fn layers<'b>(&'b self, topic: &'b dyn Overrides) -> Layers<'b> {

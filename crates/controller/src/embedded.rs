@@ -1,7 +1,7 @@
 //! The controller of this broker, which owns the metadata log: it decides on calls, appends records and publishes
 //! images.
 //!
-//! Calls are processed in rounds. For all pending calls together, each round
+//! Calls are processed in commit batches. For all pending calls together, each commit batch
 //!
 //! 1. decides on each call, based on the image that results from the previous ones,
 //! 2. lets the publishers prepare for the changes,
@@ -10,17 +10,15 @@
 //! 5. sends the responses.
 //!
 //! After a failed append the content of the log is unknown: the responses are dropped, and the broker stops. If the log
-//! reports instead that the disk is full and that nothing was written, only the round is discarded: its clients receive
+//! reports instead that the disk is full and that nothing was written, only the commit batch is discarded: its clients receive
 //! NOT_CONTROLLER and retry, and the broker continues.
 
-use std::{fmt, panic, thread};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::{fmt, panic, thread};
 
-use ottla_protocol::ids::{BrokerId, Offset, Timestamp};
-use ottla_protocol::messages::BrokerRegistrationRequest;
-use tokio::sync::mpsc::Receiver;
+use ottla_config::BrokerConfig;
 use ottla_metadata::cache::MetadataCache;
 use ottla_metadata::controller_client::ControllerCall;
 use ottla_metadata::error::MetadataError;
@@ -29,15 +27,17 @@ use ottla_metadata::loader::MetadataLoader;
 use ottla_metadata::metadata_publisher::MetadataPublisher;
 use ottla_metadata::random_id::new_id;
 use ottla_metadata::record::{AbortTransactionRecord, MetadataRecord};
+use ottla_protocol::ids::{BrokerId, Offset, Timestamp};
+use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_runtime::clock::Clock;
-use ottla_config::BrokerConfig;
 use ottla_telemetry::events::EventLog;
+use tokio::sync::mpsc::Receiver;
 
-use crate::decisions::{Controller, Decision};
+use super::commit_batch;
+use super::commit_batch::{Basis, CommitBatch};
 use super::record_log::RecordLog;
-use super::round;
-use super::round::{Basis, Round};
 use super::size_limit::SizeLimit;
+use crate::decisions::{Controller, Decision};
 
 /// The controller of this node. It is set up on the thread that starts the broker: [`Self::new`], [`Self::append`] for
 /// the first records of a new cluster, [`Self::register`], and then [`Self::run`].
@@ -179,7 +179,7 @@ impl<L: RecordLog> EmbeddedController<L> {
         self.cache.store(Arc::new(self.image().clone()));
         self.publish();
         let serve = move || {
-            // After a panic in the middle of a round the state is inconsistent, so it is handled like any other
+            // After a panic in the middle of a commit batch the state is inconsistent, so it is handled like any other
             // failure.
             let result = panic::catch_unwind(AssertUnwindSafe(|| self.serve(calls)));
             if let Err(error) = result.unwrap_or(Err(MetadataError::Panicked)) {
@@ -194,18 +194,18 @@ impl<L: RecordLog> EmbeddedController<L> {
         // A start adds up to two records for each partition, and there may be no call until the next one.
         self.snapshot_if_due(self.clock.now());
         while let Some(first) = calls.blocking_recv() {
-            self.round(first, &mut calls)?;
+            self.commit_batch(first, &mut calls)?;
         }
         self.log.close().map_err(log_error)
     }
 
     /// Process `first` and the other pending calls.
-    fn round(
+    fn commit_batch(
         &mut self,
         first: ControllerCall,
         calls: &mut Receiver<ControllerCall>,
     ) -> Result<(), MetadataError> {
-        let mut round = Round::new(Basis {
+        let mut commit_batch = CommitBatch::new(Basis {
             loader: &mut self.loader,
             config: &self.config,
             clock: &*self.clock,
@@ -217,15 +217,18 @@ impl<L: RecordLog> EmbeddedController<L> {
         });
         let mut next = Some(first);
         while let Some(call) = next {
-            round.add_call(call, &mut self.size_limit)?;
-            next = round.has_room().then(|| calls.try_recv().ok()).flatten();
+            commit_batch.add_call(call, &mut self.size_limit)?;
+            next = commit_batch
+                .has_room()
+                .then(|| calls.try_recv().ok())
+                .flatten();
         }
-        let Round {
+        let CommitBatch {
             now,
             records,
             replies,
             ..
-        } = round;
+        } = commit_batch;
         if !records.is_empty() {
             let delta = self.loader.pending();
             (self.publishers.iter()).for_each(|publisher| publisher.prepare(delta));
@@ -268,7 +271,7 @@ impl<L: RecordLog> EmbeddedController<L> {
         start: Offset,
         now: Timestamp,
     ) -> Result<(), MetadataError> {
-        round::replay(&mut self.loader, records, (start, self.log.epoch()), now)
+        commit_batch::replay(&mut self.loader, records, (start, self.log.epoch()), now)
     }
 
     fn write(&mut self, records: &[MetadataRecord], now: Timestamp) -> Result<(), MetadataError> {

@@ -9,16 +9,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::declared::ottla_disks::OttlaDisksRequest;
-use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
-use ottla_text::size;
-use uuid::Uuid;
-use ottla_metadata::image::MetadataImage;
 use ottla_config::BrokerConfig;
 use ottla_config::healing::{HealingSettings, PAUSED};
+use ottla_metadata::image::MetadataImage;
+use ottla_protocol::declared::ottla_disks::OttlaDisksRequest;
+use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
 use ottla_telemetry::events::words::counted;
 use ottla_telemetry::events::{Action, NewEvent};
 use ottla_telemetry::problem::{Kind, Problem, Subject};
+use ottla_text::size;
+use uuid::Uuid;
 
 use self::dead_broker::DeadBroker;
 use self::full_disk::FullDisks;
@@ -133,7 +133,7 @@ impl Healer {
         if outcome.problems.is_empty() {
             return None;
         }
-        let (moves, lacking) = Survey::of(view, 100).running_moves()?;
+        let (moves, lacking) = Survey::from_view(view, 100).running_moves()?;
         let unimproved = before
             .filter(|(best, _)| best.0 == moves && best.1 <= lacking && outcome.moves.is_empty());
         let (_, since) =

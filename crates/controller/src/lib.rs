@@ -30,26 +30,25 @@
 //!
 //! | Question | File |
 //! |---|---|
-//! | When is a broker fenced? | `decisions/fencing.rs`; `presence.rs` beside it has the evidence of liveness |
+//! | When is a broker fenced? | `decisions/fencing.rs`; `liveness.rs` beside it has the evidence of liveness |
 //! | When may a broker shut down? | `decisions/broker_heartbeat.rs` |
 //! | Which replica becomes leader? | `decisions/partition_change/leader_election.rs`. If the whole ISR was gone, `decisions/log_comparison.rs` compares the logs that the brokers report |
 //! | Who stays eligible as leader, and when does a reassignment end? | `eligible_leader_replicas.rs` and `reassignment.rs` in `decisions/partition_change`; `decisions/reconcile_partitions.rs` applies them after a config change and at a failover |
 //! | Where do the replicas of a new partition go? | `decisions/striped_replica_placer.rs` |
 //! | Who adds replicas and sets `min.insync.replicas` as nodes register? | `decisions/replication_defaults.rs` |
 //! | Which leader does a voter name to brokers? | `voter/leadership.rs` |
-//! | Who changes the voters when a single node joins or leaves a cluster? | `raft_log/hand_over.rs` |
+//! | Who changes the voters when a single node joins or leaves a cluster? | `raft_log/controller_migration.rs` |
 
+pub mod commit_batch;
 pub mod decisions;
-pub mod server;
 pub mod embedded;
-pub mod voter;
-pub mod raft_log;
 pub mod healing;
-pub mod round;
-pub mod size_limit;
-pub mod record_log;
 pub mod offline;
+pub mod planner;
+pub mod raft_log;
+pub mod record_log;
+pub mod server;
+pub mod size_limit;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
-pub mod planner;
-
+pub mod voter;

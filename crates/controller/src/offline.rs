@@ -4,19 +4,19 @@
 use std::io;
 use std::path::Path;
 
-use ottla_protocol::ids::{PartitionIndex, TopicId, TopicPartition};
-use ottla_storage::fs::Fs;
-use ottla_storage::inspect::verify::dir::DirReport;
-use ottla_storage::inspect::verify::{Finding, LogReport, Remedy, Severity};
-use ottla_storage::{meta_properties, partition_metadata};
-use ottla_storage::meta_properties::MetaProperties;
+use ottla_config::topic_name::CLUSTER_METADATA;
 use ottla_metadata::format::{BOOTSTRAP_FILE, METADATA_DIR, read_bootstrap};
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::quorum::{Identity, is_led_by};
 use ottla_metadata::quorum_state::QuorumState;
 use ottla_metadata::random_id::new_id;
 use ottla_metadata::record::is_directory_id;
-use ottla_config::topic_name::CLUSTER_METADATA;
+use ottla_protocol::ids::{PartitionIndex, TopicId, TopicPartition};
+use ottla_storage::fs::Fs;
+use ottla_storage::inspect::verify::dir::DirReport;
+use ottla_storage::inspect::verify::{Finding, LogReport, Remedy, Severity};
+use ottla_storage::meta_properties::MetaProperties;
+use ottla_storage::{meta_properties, partition_metadata};
 
 use super::voter::voter_state::VoterState;
 use log::OfflineLog;

@@ -13,8 +13,8 @@
 //! ([`ottla_metadata::snapshot`]) and `quorum-state` ([`ottla_metadata::quorum_state`]). The records are interpreted by the image.
 
 mod committed;
+mod controller_migration;
 mod follower;
-mod hand_over;
 mod replay;
 pub mod voter_log;
 
@@ -29,19 +29,19 @@ use ottla_storage::backup::MetadataLogFiles;
 use ottla_storage::{AppendError, AppendOrigin, Fs, Log, OpenError, ReadError, remove_garbage};
 use tokio::sync::watch;
 
-pub use ottla_metadata::quorum::Identity;
 pub use committed::{CommittedLog, Continuation};
+pub use controller_migration::LogMigration;
 pub use follower::FollowedLog;
-pub use hand_over::HandOver;
+pub use ottla_metadata::quorum::Identity;
 pub use replay::LogReplay;
 
+use super::record_log::RecordLog;
 use ottla_metadata::quorum::{NotSoleVoter, Quorum};
 use ottla_metadata::quorum_state::QuorumStateError;
 use ottla_metadata::raft_batch;
 use ottla_metadata::raft_batch::{DecodeBatchError, EncodeBatchError, LogState, MAX_BATCH_LEN};
 use ottla_metadata::record::control::Voter;
 use ottla_metadata::record::{MetadataRecord, MetadataVersion};
-use super::record_log::RecordLog;
 use ottla_metadata::snapshot::download::DownloadError;
 use ottla_metadata::snapshot::{ReadSnapshotError, SnapshotId, SnapshotWriter, WriteSnapshotError};
 

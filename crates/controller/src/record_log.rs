@@ -1,8 +1,8 @@
 //! What the embedded controller needs of the metadata log. Tests have a log in memory.
 
-use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_metadata::record::MetadataRecord;
 use ottla_metadata::record::control::Voter;
+use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 
 /// The metadata log as the controller uses it.
 pub trait RecordLog: Send + 'static {

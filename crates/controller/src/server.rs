@@ -7,19 +7,16 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use ottla_config::{key_name, BrokerConfig};
+use ottla_config::{BrokerConfig, key_name};
+use ottla_metadata::api_error::ApiError;
+use ottla_metadata::cache::ObservedQuorum;
+use ottla_metadata::controller_client::{ControllerCall, ControllerStopped};
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use ottla_protocol::declared::ottla_presence::{OttlaPresenceRequest, OttlaPresenceResponse};
 use ottla_protocol::ids::{BrokerId, Offset, Timestamp};
 use ottla_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 use ottla_quorum::Quorum;
-use ottla_text::first_of;
-use tokio::sync::{Notify, mpsc, oneshot, watch};
-use uuid::Uuid;
-use ottla_metadata::cache::ObservedQuorum;
-use ottla_metadata::api_error::ApiError;
-use ottla_metadata::controller_client::{ControllerCall, ControllerStopped};
 use ottla_runtime::clock::Clock;
 use ottla_storage::lock::lock;
 use ottla_telemetry::events::words::counted;
@@ -28,13 +25,16 @@ use ottla_telemetry::log::Repeats;
 use ottla_telemetry::problem::own_failures::OwnFailures;
 use ottla_telemetry::problem::streak::Pattern;
 use ottla_telemetry::problem::{Kind, Problem, Subject};
+use ottla_text::first_of;
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+use uuid::Uuid;
 
-use crate::decisions::{BrokerHeartbeatManager, Controller, Decision};
-use super::round::{Event, Reply};
+use super::commit_batch::{Event, Reply};
 use super::voter::active_controller::ActiveController;
 use super::voter::applied::Applied;
-use super::voter::leadership::{Leadership, Tenure};
+use super::voter::leadership::{ControllerTerm, Leadership};
 use super::voter::replica::Replica;
+use crate::decisions::{BrokerHeartbeatManager, Controller, Decision};
 
 mod healing;
 
@@ -78,7 +78,7 @@ pub struct ControllerServer {
     pub event_log: Arc<EventLog>,
     /// Set when the node has first caught up with a leader.
     cluster_id: OnceLock<Arc<str>>,
-    tenure: watch::Receiver<Option<Tenure>>,
+    controller_term: watch::Receiver<Option<ControllerTerm>>,
     leadership: watch::Sender<Leadership>,
     events: mpsc::Sender<Event>,
     heartbeats: Arc<BrokerHeartbeatManager>,
@@ -118,7 +118,7 @@ impl ControllerServer {
             .is_none();
         let heartbeats = Arc::new(BrokerHeartbeatManager::new(session).fencing_early(is_default));
         let (events, waiting) = mpsc::channel(MAX_EVENTS);
-        let tenure = watch::Sender::new(None);
+        let controller_term = watch::Sender::new(None);
         let server = Self {
             quorum: Arc::clone(&quorum),
             replica: Arc::clone(&replica),
@@ -127,7 +127,7 @@ impl ControllerServer {
             clock: Arc::clone(&clock),
             event_log: Arc::clone(&event_log),
             cluster_id: OnceLock::new(),
-            tenure: tenure.subscribe(),
+            controller_term: controller_term.subscribe(),
             leadership: watch::Sender::new(Leadership::UNKNOWN),
             events,
             heartbeats: Arc::clone(&heartbeats),
@@ -146,7 +146,7 @@ impl ControllerServer {
             event_log,
             calls,
             events: waiting,
-            tenure,
+            controller_term,
         };
         (Arc::new(server), controller.run())
     }
@@ -154,15 +154,15 @@ impl ControllerServer {
     /// Keep [`Self::leadership`] up to date, until the controller has ended.
     pub async fn follow_leadership(&self) {
         let (mut states, mut applied) = (self.quorum.watch(), self.replica.subscribe());
-        let (mut tenure, mut lost_at) = (self.tenure.clone(), None);
+        let (mut controller_term, mut lost_at) = (self.controller_term.clone(), None);
         loop {
             let state = states.borrow_and_update().clone();
             let (latest, own) = (
                 applied.borrow_and_update().clone(),
-                *tenure.borrow_and_update(),
+                *controller_term.borrow_and_update(),
             );
             if let Some(latest) = latest {
-                let new = Leadership::of(self.node_id, &state, &latest, own);
+                let new = Leadership::from_state(self.node_id, &state, &latest, own);
                 let now = self.clock.monotonic();
                 match new.leader {
                     None => _ = lost_at.get_or_insert(now),
@@ -177,7 +177,7 @@ impl ControllerServer {
             let changed = tokio::select! {
                 changed = states.changed() => changed,
                 changed = applied.changed() => changed,
-                changed = tenure.changed() => changed,
+                changed = controller_term.changed() => changed,
             };
             if changed.is_err() {
                 return;
@@ -304,7 +304,7 @@ impl ControllerServer {
     }
 
     /// Take a sign of life that has arrived on the connection from `peer`. This does not wait for the controller.
-    pub fn presence(
+    pub fn liveness(
         &self,
         request: OttlaPresenceRequest,
         peer: SocketAddr,

@@ -5,20 +5,20 @@
 //! operator needs to stop the client that has filled it (`sixteenths`). Delegation tokens need no ACL, so they have small
 //! shares of their own (`token_shares.rs`). The coordinators' topics are always created.
 
+use ottla_config::BrokerConfig;
+use ottla_config::state_budget::{StateKind, Urgency};
+use ottla_config::topic_name::is_internal;
+use ottla_metadata::api_error::ApiError;
+use ottla_metadata::controller_client::ControllerResponse;
+use ottla_metadata::image::{ClientQuotaEntity, ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_metadata::record::{ConfigRecord, DelegationTokenRecord, MetadataRecord};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::CreateDelegationTokenResponse;
 use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
-use ottla_metadata::api_error::ApiError;
-use ottla_metadata::controller_client::ControllerResponse;
-use ottla_metadata::image::{ClientQuotaEntity, ConfigResource, ConfigResourceType, MetadataImage};
-use ottla_metadata::record::{ConfigRecord, DelegationTokenRecord, MetadataRecord};
-use ottla_config::topic_name::is_internal;
-use ottla_config::BrokerConfig;
-use ottla_config::state_budget::{StateKind, Urgency};
-use ottla_telemetry::memory_limit::{Claimant, LimitReached, MemoryLimit, Reservation};
 use ottla_telemetry::LimitUsage;
+use ottla_telemetry::memory_limit::{Claimant, LimitReached, MemoryLimit, Reservation};
 
 use crate::decisions::Decision;
 use token_shares::TokenShares;

@@ -6,27 +6,27 @@
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages;
-use ottla_protocol::messages::BrokerRegistrationRequest;
-use ottla_protocol::messages::broker_registration_request::Feature;
-use uuid::Uuid;
+use ottla_config::BrokerConfig;
 use ottla_metadata::cache::MetadataCache;
-use ottla_metadata::features::supported_features;
 use ottla_metadata::controller_client::ControllerClient;
 use ottla_metadata::error::MetadataError;
+use ottla_metadata::features::supported_features;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::loader::MetadataLoader;
 use ottla_metadata::metadata_publisher::MetadataPublisher;
 use ottla_metadata::record::MetadataRecord;
 use ottla_metadata::record::control::{Voter, VoterEndpoint};
 use ottla_metadata::service::MetadataService;
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages;
+use ottla_protocol::messages::BrokerRegistrationRequest;
+use ottla_protocol::messages::broker_registration_request::Feature;
 use ottla_runtime::clock::ManualClock;
-use ottla_config::BrokerConfig;
+use uuid::Uuid;
 
-use crate::embedded::EmbeddedController;
 use super::record_log::RecordLog;
+use crate::embedded::EmbeddedController;
 
 /// Cluster id in the tests.
 pub const CLUSTER_ID: &str = "cluster";

@@ -83,8 +83,8 @@ pub use self::shard_state::{GroupEffect, NewId};
 pub use self::timer::TimerKey;
 use self::topics::Topics;
 use super::shard::{AppendFailure, Deadline, Now, RecordOrigin, ReplyTo, Shard, TimerTable};
-use ottla_runtime::computation;
 use ottla_metadata::response_budget::ResponseBudget;
+use ottla_runtime::computation;
 use ottla_telemetry::events::EventLog;
 
 /// One shard of the group coordinator.

@@ -1,12 +1,12 @@
 //! Creates a coordinator's topic when it is first needed (`AutoTopicCreationManager`), and chooses its compression.
 
+use ottla_metadata::service::MetadataService;
 use ottla_protocol::ResponseError;
 use ottla_protocol::compression::{Codec, Compression};
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use ottla_metadata::service::MetadataService;
 use ottla_telemetry::log::Repeats;
 
 /// Rate-limits the log line, because clients retry.

@@ -38,7 +38,6 @@
 //! | What fences a zombie producer? | `transaction/fencing.rs` bumps the epoch; `log/producer_append.rs` in `ottla-storage` rejects older ones |
 //! | What tests late writes and markers? | `transaction/tests/simulation.rs`, which delays every message |
 
-pub mod share_partition;
 pub mod group;
 pub mod internal_topic;
 pub mod loader;
@@ -46,6 +45,7 @@ pub mod record;
 pub mod runtime;
 pub mod shard;
 pub mod share;
+pub mod share_partition;
 pub mod share_progress;
 pub mod topic_client;
 pub mod transaction;

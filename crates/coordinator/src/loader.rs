@@ -6,6 +6,7 @@
 use std::io;
 
 use bytes::Bytes;
+use ottla_partition::Partition;
 use ottla_protocol::ids::{Offset, ProducerId};
 use ottla_protocol::record::ValidBatch;
 use ottla_protocol::record::batch::BatchHeader;
@@ -15,7 +16,6 @@ use ottla_protocol::record::stored::split_stored;
 use ottla_protocol::schema::DecodeError;
 use ottla_storage::error::ReadError;
 use ottla_storage::read::FileRange;
-use ottla_partition::Partition;
 
 use super::record::CoordinatorRecord;
 use super::shard::{RecordOrigin, Shard};

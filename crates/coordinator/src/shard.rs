@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::convert::Infallible;
 use std::hash::Hash;
 
+use ottla_partition::verification::VerificationGuard;
 use ottla_protocol::ids::{Offset, ProducerEpoch, ProducerId, Timestamp};
 use ottla_protocol::record::EndTxnMarker;
-use ottla_partition::verification::VerificationGuard;
 
 use super::record::CoordinatorRecord;
 

@@ -4,6 +4,12 @@
 use std::io;
 use std::sync::Arc;
 
+use ottla_client::internal_produce::{BY_NAME, produce_request};
+use ottla_client::{Brokers, Lane};
+use ottla_metadata::service::MetadataService;
+use ottla_partition::manager::PartitionManager;
+use ottla_partition::pending_commits::PendingCommits;
+use ottla_partition::{Partition, Produced};
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_health::{OttlaHealthRequest, SuspectOffset};
 use ottla_protocol::ids::{BrokerId, Offset, PartitionIndex};
@@ -14,12 +20,6 @@ use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest, TopicName};
 use ottla_protocol::record::ValidBatch;
 use ottla_protocol::record::stored::split_stored;
 use ottla_tiering::host::Fetched;
-use ottla_client::{Brokers, Lane};
-use ottla_metadata::service::MetadataService;
-use ottla_partition::manager::PartitionManager;
-use ottla_partition::pending_commits::PendingCommits;
-use ottla_partition::{Partition, Produced};
-use ottla_client::internal_produce::{BY_NAME, produce_request};
 
 use super::loader::read_range;
 
@@ -191,7 +191,6 @@ impl TopicClient<'_> {
         check(answer.error_code).map(|()| Offset(answer.offset))
     }
 }
-
 
 fn name(topic: &'static str) -> TopicName {
     StrBytes::from_static_str(topic).into()

@@ -31,19 +31,24 @@ use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
+use ottla_metadata::restore::ClusterRestore;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{ProducerId, Timestamp};
-use ottla_metadata::restore::ClusterRestore;
 use ottla_telemetry::log::Repeats;
 
 use self::end_txn::EndTxnAction;
 use self::memory::{TransactionLimits, TransactionMemory};
-use self::message::{AfterAppend, Description, Markers, Producer, Task, TransactionRequest, TransactionResponse, append_error};
+use self::message::{
+    AfterAppend, Description, Markers, Producer, Task, TransactionRequest, TransactionResponse,
+    append_error,
+};
 use self::metadata::{EPOCH_BUMP_LEVEL, TransactionMetadata};
 use self::recent_timeouts::RecentTimeouts;
 use self::records::TransactionRecord;
 use self::state::TransactionState;
-use super::shard::{AppendFailure, Deadline, Effect, EffectOf, Now, RecordOrigin, ReplyTo, Shard, TimerTable};
+use super::shard::{
+    AppendFailure, Deadline, Effect, EffectOf, Now, RecordOrigin, ReplyTo, Shard, TimerTable,
+};
 
 /// How long the EndTxn response is held back for the markers, ms.
 const MARKER_WAIT_MS: i64 = 1_000;

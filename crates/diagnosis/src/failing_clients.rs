@@ -4,21 +4,21 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_protocol::ResponseError as E;
-use ottla_protocol::ids::{LeaderEpoch, PartitionIndex};
+use ottla_config::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal};
+use ottla_metadata::image::MetadataImage;
 use ottla_node::broker::Broker;
 use ottla_node::client_usage::SLOW;
 use ottla_node::client_usage::error_class::{is_fencing, is_redirect};
 use ottla_node::client_usage::failing::Failing;
 use ottla_node::client_usage::refusal::{Cause, span_of};
-use ottla_metadata::image::MetadataImage;
-use ottla_config::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal};
+use ottla_node::client_usage::responsible::{coordinator_topic, shard_of};
 use ottla_partition::topic::Topic;
+use ottla_protocol::ResponseError as E;
+use ottla_protocol::ids::{LeaderEpoch, PartitionIndex};
 use ottla_security::ResourceType;
 use ottla_telemetry::events::Action;
 use ottla_telemetry::events::words::{counted, rough_span};
 use ottla_telemetry::problem::Problems;
-use ottla_node::client_usage::responsible::{coordinator_topic, shard_of};
 
 pub mod warning;
 
@@ -27,9 +27,6 @@ const RAISE_TIMEOUT: &str =
 const NEW_PRODUCER_ID: &str =
     "Check its network if its log shows timeouts, and otherwise restart it for a new producer id.";
 const BRING_REPLICAS_BACK: &str = "Bring the missing replicas back.";
-
-
-
 
 /// Add the clients that keep failing on this node.
 pub fn find_failing_clients(broker: &Broker, image: &MetadataImage, found: &mut Problems) {
@@ -190,9 +187,8 @@ fn diagnose_partition(
     let name = format!("{topic}-{index}");
     let Some(partition) = state.partition(PartitionIndex(index)) else {
         let count = counted(state.partition_count(), "partition");
-        failing.reason = format!(
-            "it asks for partition {index}, but the topic has {count}, numbered from 0"
-        );
+        failing.reason =
+            format!("it asks for partition {index}, but the topic has {count}, numbered from 0");
         return;
     };
     let served = broker.partitions().topic(topic);
@@ -246,9 +242,8 @@ fn diagnose_partition(
     } else if error == E::ListenerNotFound {
         failing.cause = Cause::Misconfigured;
         failing.advice = Some("Give all brokers the same listener names.");
-        failing.reason = format!(
-            "broker {leader} leads {name}, but lacks the listener that the client uses"
-        );
+        failing.reason =
+            format!("broker {leader} leads {name}, but lacks the listener that the client uses");
     }
 }
 

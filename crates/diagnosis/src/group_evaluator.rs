@@ -5,26 +5,26 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::declared::ottla_status::{GroupStatus, OffsetStatus};
-use ottla_protocol::ids::Offset;
-use tokio::runtime::Handle;
-use ottla_node::broker::Broker;
-use ottla_metadata::image::MetadataImage;
-use ottla_node::broker::stalled_partitions::MAX_STALLS;
-use ottla_runtime::computation::spawn;
 use ottla_coordinator::group::lag::{GroupLags, sample_shard};
 use ottla_coordinator::group::sample::GroupView;
+use ottla_metadata::image::MetadataImage;
+use ottla_node::broker::Broker;
+use ottla_node::broker::stalled_partitions::MAX_STALLS;
+use ottla_protocol::declared::ottla_status::{GroupStatus, OffsetStatus};
+use ottla_protocol::ids::Offset;
+use ottla_runtime::computation::spawn;
 use ottla_telemetry::events::words::{counted, rough_span, shortened};
 use ottla_telemetry::events::{Action, Event, Kind as EventKind};
 use ottla_telemetry::problem::{Kind, Problem, Severity, Subject};
+use tokio::runtime::Handle;
 
-use crate::group_members::{classic_groups, members};
 use super::group_progress::{Committed, Place, Progress};
-use super::{group_troubles, stuck_group};
 use super::group_troubles::{going_on, has_rebalanced};
-use crate::group_summary::{commits_offsets, summary, to_i64};
 use super::stuck_group::{Answer, Stall};
 use super::unassigned::Unassigned;
+use super::{group_troubles, stuck_group};
+use crate::group_members::{classic_groups, members};
+use crate::group_summary::{commits_offsets, summary, to_i64};
 
 /// The leader is asked about the same offset again after this time.
 const ANSWER_LASTS: Duration = Duration::from_secs(30);
@@ -83,8 +83,8 @@ impl GroupEvaluator {
     /// Blocks. The groups of a shard that does not answer keep their problems.
     pub fn evaluate(&mut self, sources: &Sources<'_>) -> Evaluation {
         let broker = sources.broker;
-        let events =
-            (broker.telemetry().events).list(&|it| EventKind::of(it) == EventKind::Rebalance);
+        let events = (broker.telemetry().events)
+            .list(&|it| EventKind::from_event(it) == EventKind::Rebalance);
         let mut by_group = HashMap::<&str, Vec<&Event>>::new();
         for event in &events {
             by_group
@@ -137,10 +137,7 @@ impl GroupEvaluator {
             .iter()
             .filter(|it| matches!(&it.subject, Subject::Group(id) if is_silent(id)));
         problems.extend(kept.cloned());
-        problems.extend(spawn::block_on(
-            sources.runtime,
-            broker.old_transactions(),
-        ));
+        problems.extend(spawn::block_on(sources.runtime, broker.old_transactions()));
         self.snapshot = problems.into();
 
         let all = rows
@@ -221,7 +218,7 @@ impl GroupEvaluator {
         view.offsets
             .retain(|(topic, index, _)| lags.exists(topic, *index));
         let offsets = Vec::from_iter(view.offsets.iter().map(|(topic, index, at)| {
-            let known = lags.of(&view.id, topic, *index, *at);
+            let known = lags.partition_lag(&view.id, topic, *index, *at);
             Committed {
                 place: (Arc::clone(topic), *index),
                 offset: at.0,
@@ -326,7 +323,8 @@ impl Group<'_> {
         let stalls = stalled.into_iter().filter_map(|(committed, waited)| {
             let owner = owners.get(&committed.place);
             let (topic, partition) = &committed.place;
-            let known = lags.of(&self.view.id, topic, *partition, Offset(committed.offset))?;
+            let known =
+                lags.partition_lag(&self.view.id, topic, *partition, Offset(committed.offset))?;
             (owner.is_some() || is_crash_loop).then(|| Stall {
                 at: OffsetStatus {
                     topic: topic.to_string(),
@@ -359,7 +357,7 @@ impl Group<'_> {
         let known = self.offsets.iter().filter_map(|it| it.lag);
         let lag = usize::try_from(known.fold(0, i64::saturating_add)).unwrap_or(0);
         let said = |kind, state: &'static str| {
-            Problem::of_group(kind, id, state)
+            Problem::for_group(kind, id, state)
                 .with_detail(format!("its lag is {}", counted(lag, "record")))
         };
         if progress.is_deserted() {
@@ -378,7 +376,7 @@ impl Group<'_> {
             .moving(&self.offsets)
             .take_while(|_| progress.is_behind());
         let ages = moving.filter_map(|it| {
-            let known = lags.of(id, &it.place.0, it.place.1, Offset(it.offset))?;
+            let known = lags.partition_lag(id, &it.place.0, it.place.1, Offset(it.offset))?;
             known.age_ms(sources.broker.now())
         });
         let behind = ages

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::describe_groups_response::DescribedGroup;
-use tokio::time::Instant;
-use ottla_node::broker::Broker;
-use ottla_runtime::computation::in_order::InOrder;
-use ottla_coordinator::group::{consumer_protocol, lag};
 use ottla_coordinator::group::consumer_protocol::{TopicIndexes, decode_assignment};
-use ottla_protocol::group_type::GroupType;
 use ottla_coordinator::group::message::{GroupRequest, GroupResponse, Origin};
 use ottla_coordinator::group::sample::GroupView;
+use ottla_coordinator::group::{consumer_protocol, lag};
 use ottla_metadata::response_budget::ResponseBudget;
+use ottla_node::broker::Broker;
+use ottla_protocol::group_type::GroupType;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::describe_groups_response::DescribedGroup;
+use ottla_runtime::computation::in_order::InOrder;
+use tokio::time::Instant;
 
 /// A member of a group.
 pub struct Member {

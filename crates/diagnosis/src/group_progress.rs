@@ -194,10 +194,7 @@ impl Progress {
     }
 
     /// The other offsets.
-    pub fn moving<'a>(
-        &self,
-        offsets: &'a [Committed],
-    ) -> impl Iterator<Item = &'a Committed> {
+    pub fn moving<'a>(&self, offsets: &'a [Committed]) -> impl Iterator<Item = &'a Committed> {
         let limit = self.rhythm().limit;
         offsets.iter().filter(move |it| self.waited(it) < limit)
     }

@@ -1,8 +1,8 @@
 //! The row of a group in the report of its coordinator.
 
+use ottla_coordinator::group::sample::GroupView;
 use ottla_protocol::declared::ottla_status::GroupStatus;
 use ottla_protocol::group_type::GroupType;
-use ottla_coordinator::group::sample::GroupView;
 
 /// A share group does not. The leaders of its partitions have its progress.
 pub fn commits_offsets(protocol: &str) -> bool {
@@ -10,10 +10,7 @@ pub fn commits_offsets(protocol: &str) -> bool {
 }
 
 /// The row of a group in a list. `lags` has one for each of its committed offsets.
-pub fn summary(
-    view: &GroupView,
-    lags: impl Iterator<Item = Option<i64>>,
-) -> GroupStatus {
+pub fn summary(view: &GroupView, lags: impl Iterator<Item = Option<i64>>) -> GroupStatus {
     let mut group = GroupStatus {
         id: view.id.to_string(),
         protocol: view.protocol.to_owned(),
@@ -34,4 +31,3 @@ pub fn summary(
 pub fn to_i64(number: impl TryInto<i64>) -> i64 {
     number.try_into().unwrap_or(i64::MAX)
 }
-

@@ -115,7 +115,7 @@ fn recurring(group: &str, events: &[&Event], rule: &Recurring, now_ms: i64) -> O
             .take(QUOTED)
             .map(|it| dated(it, now_ms))
             .collect(),
-        ..Problem::of_group(kind, group, state)
+        ..Problem::for_group(kind, group, state)
             .with_detail(format!("{} times in {time}", own.len()))
             .with_advice(advice)
     })
@@ -129,7 +129,7 @@ fn unfinished_rebalance(group: &str, events: &[&Event], now_ms: i64) -> Option<P
     let time_ms = age(delay, now_ms).saturating_add(delay.duration_ms.max(0));
     (time_ms >= LONG_REBALANCE_MS).then(|| Problem {
         evidence: vec![dated(delay, now_ms)],
-        ..Problem::of_group(
+        ..Problem::for_group(
             Kind::GroupRebalancing,
             group,
             "does not complete its rebalance",
@@ -149,7 +149,7 @@ pub fn missed(group: &str, missed: &BTreeMap<Arc<str>, i64>) -> Option<Problem> 
     });
     (!missed.is_empty()).then(|| {
         let state = "has missed " + Text::list(topics);
-        Problem::of_group(Kind::GroupMissedRecords, group, state)
+        Problem::for_group(Kind::GroupMissedRecords, group, state)
             .with_detail("retention or DeleteRecords has overtaken its committed offset")
     })
 }
@@ -166,7 +166,7 @@ pub(super) fn returned_after_expiry(
     let first_since = events[..expiry].last()?;
     (age(first_since, now_ms) <= RECENT_MS).then(|| Problem {
         evidence: vec![events[expiry].text.clone(), first_since.text.clone()],
-        ..Problem::of_group(Kind::GroupMissedRecords, group, "has come back without its committed offsets")
+        ..Problem::for_group(Kind::GroupMissedRecords, group, "has come back without its committed offsets")
             .with_detail(format!("they expired {} ago", rough_span(age(events[expiry], now_ms))))
             .with_advice("Check its position with `ottla group describe`, and raise offsets.retention.minutes above its longest pause.")
     })
@@ -216,7 +216,7 @@ mod tests {
 
     /// The severity and the text of the group's problem, or an empty text.
     fn said(events: &[Event], is_stuck: bool, now_s: i64) -> String {
-        let stuck = is_stuck.then(|| Problem::of_group(Kind::GroupStuck, "g", "is stuck"));
+        let stuck = is_stuck.then(|| Problem::for_group(Kind::GroupStuck, "g", "is stuck"));
         let found = problem("g", &Vec::from_iter(events), true, stuck, now_s * 1000);
         found.map_or_else(String::new, |it| {
             format!("{}: {}", it.severity.name(), it.text)

@@ -14,16 +14,15 @@
 //! | Which faults keep coming back? | `flapping.rs` |
 //! | Which settings look like a mistake? | `settings.rs` |
 
-pub mod group_members;
+pub mod deleted_internal_topic;
 pub mod failing_clients;
+pub mod flapping;
 pub mod group_evaluator;
+pub mod group_members;
 pub mod group_progress;
+pub mod group_summary;
 pub mod group_troubles;
+pub mod held_offsets;
+pub mod settings;
 pub mod stuck_group;
 pub mod unassigned;
-pub mod held_offsets;
-pub mod flapping;
-pub mod deleted_internal_topic;
-pub mod group_summary;
-pub mod settings;
-

@@ -1,12 +1,12 @@
 //! Settings of a node that look like a mistake, or that have no effect.
 
-use ottla_node::broker::Broker;
 use ottla_config::sasl::external_logins::GROUPS_CLAIM;
 use ottla_config::{BrokerConfig, schema_validation};
 use ottla_metadata::image::acls::DENY;
+use ottla_node::broker::Broker;
 use ottla_security::authorizer::AclParts;
-use ottla_text::first_of;
 use ottla_telemetry::problem::{Kind, Problem, Problems, Severity, Subject, named};
+use ottla_text::first_of;
 
 /// Number of topics that a problem names.
 const NAMED_TOPICS: usize = 10;
@@ -15,10 +15,10 @@ const NAMED_KEYS: usize = 5;
 
 /// The problems of this broker's settings, alone and together with the ACLs and topics of the cluster.
 pub fn add_problems(broker: &Broker, found: &mut Problems) {
-        found.extend(doubtful_settings(broker.config()));
-        found.extend(unused_group_acls(broker));
-        found.extend(ineffective_denials(broker));
-        found.extend(missing_registry(broker));
+    found.extend(doubtful_settings(broker.config()));
+    found.extend(unused_group_acls(broker));
+    found.extend(ineffective_denials(broker));
+    found.extend(missing_registry(broker));
 }
 
 fn doubtful_settings(config: &BrokerConfig) -> Vec<Problem> {
@@ -100,7 +100,7 @@ fn missing_registry(broker: &Broker) -> Option<Problem> {
     let mut names = Vec::new();
     let mut leads = false;
     for topic in image.topics.iter() {
-        if schema_validation::of(image.configs.topic(topic.name())).is_some()
+        if schema_validation::topic_validation(image.configs.topic(topic.name())).is_some()
             && topic.partitions().any(|(_, it)| it.replicas.contains(&own))
         {
             names.push(topic.name().to_string());
@@ -118,4 +118,3 @@ fn missing_registry(broker: &Broker) -> Option<Problem> {
     }
     (!names.is_empty()).then_some(problem)
 }
-

@@ -2,17 +2,22 @@
 
 use std::time::Duration;
 
-use ottla_protocol::declared::ottla_diagnosis::{FETCHES_AGAIN, FETCHES_IN_VAIN, FETCHES_NEVER, FETCHES_NO_MORE, FETCHES_ON, FETCHES_OTHERS, FETCHES_TOO_LITTLE, StalledConsumer};
-use ottla_protocol::declared::ottla_problems::{NEXT_COMPACTED, NEXT_DELETED, NEXT_NOTHING, NEXT_RECORD, OpenTransaction, StalledPartition};
-use ottla_protocol::declared::ottla_status::OffsetStatus;
 use ottla_partition::consumer_positions::Fetching;
+use ottla_protocol::declared::ottla_diagnosis::{
+    FETCHES_AGAIN, FETCHES_IN_VAIN, FETCHES_NEVER, FETCHES_NO_MORE, FETCHES_ON, FETCHES_OTHERS,
+    FETCHES_TOO_LITTLE, StalledConsumer,
+};
+use ottla_protocol::declared::ottla_problems::{
+    NEXT_COMPACTED, NEXT_DELETED, NEXT_NOTHING, NEXT_RECORD, OpenTransaction, StalledPartition,
+};
+use ottla_protocol::declared::ottla_status::OffsetStatus;
 use ottla_telemetry::events::words::{counted, rough_span};
 use ottla_telemetry::problem::{Kind, Problem, Severity, Text, argument, named};
 
 use super::group_progress::Rhythm;
 
 /// How long a group may go without a commit if its fetches do not show that it is stuck.
-const PATIENCE: Duration = Duration::from_mins(30);
+const TIMEOUT: Duration = Duration::from_mins(30);
 /// Maximum number of offsets in a problem.
 const OFFSETS: usize = 20;
 
@@ -72,8 +77,8 @@ impl Stall {
             Some(Fetching::Repeating | Fetching::Stopped) => true,
             // A consumer that commits the offset of its last record always has a lag of one.
             _ if self.at.lag <= 1 && self.at.client_id.is_some() => false,
-            Some(Fetching::Advancing) => rhythm.is_known && self.waited >= PATIENCE,
-            None => rhythm.is_known || self.waited >= PATIENCE || self.at.client_id.is_none(),
+            Some(Fetching::Advancing) => rhythm.is_known && self.waited >= TIMEOUT,
+            None => rhythm.is_known || self.waited >= TIMEOUT || self.at.client_id.is_none(),
         };
         is_stuck.then(|| match self.fetching() {
             _ if led.is_damaged => Obstacle::Damage,
@@ -157,7 +162,7 @@ pub fn problem(group: &str, stalls: &[Stall], rhythm: Rhythm) -> Option<Problem>
             .take(OFFSETS)
             .map(|(_, it)| it.at.clone())
             .collect(),
-        ..Problem::of_group(Kind::GroupStuck, group, state + place.clone())
+        ..Problem::for_group(Kind::GroupStuck, group, state + place.clone())
             .with_detail(stall.consumer_in_words())
     };
     Some(match obstacle {
@@ -263,7 +268,7 @@ mod tests {
     #[test]
     fn a_consumer_that_reads_on_is_stuck_only_long_after_its_regular_commits_have_ended() {
         let late = [Stall {
-            waited: PATIENCE,
+            waited: TIMEOUT,
             ..stall(FETCHES_ON, NEXT_RECORD)
         }];
         assert!(judged(&late, true).is_some() && judged(&late, false).is_none());

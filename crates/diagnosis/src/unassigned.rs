@@ -5,9 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
+use ottla_coordinator::group::consumer_protocol::{
+    PROTOCOL_TYPE, decode_assignment, subscribed_topics,
+};
 use ottla_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use ottla_telemetry::problem::broker_ids::listed;
-use ottla_coordinator::group::consumer_protocol::{PROTOCOL_TYPE, decode_assignment, subscribed_topics};
 use ottla_telemetry::problem::{Kind, Problem, Severity, Text, named};
 
 /// Clients refresh their metadata every five minutes by default. Until then, new partitions are only a note.
@@ -42,7 +44,8 @@ impl Unassigned {
         now: Duration,
     ) -> Vec<Problem> {
         let known = std::mem::take(&mut self.0);
-        let mut problems = Vec::from_iter(groups.iter().filter_map(|it| of_group(it, partitions)));
+        let mut problems =
+            Vec::from_iter(groups.iter().filter_map(|it| group_problem(it, partitions)));
         for problem in &mut problems {
             let since = known.get(&problem.text).copied().unwrap_or(now);
             self.0.insert(problem.text.clone(), since);
@@ -54,13 +57,13 @@ impl Unassigned {
     }
 }
 
-fn of_group(group: &DescribedGroup, partitions: &dyn Fn(&str) -> usize) -> Option<Problem> {
+fn group_problem(group: &DescribedGroup, partitions: &dyn Fn(&str) -> usize) -> Option<Problem> {
     if *group.protocol_type != *PROTOCOL_TYPE
         || !COMPLETE_ASSIGNORS.contains(&&*group.protocol_data)
     {
         return None;
     }
-    let problem = |state: Text| Problem::of_group(Kind::GroupUnassigned, &group.group_id, state);
+    let problem = |state: Text| Problem::for_group(Kind::GroupUnassigned, &group.group_id, state);
     let client = |it: &DescribedGroupMember| "client " + Text::name(&it.client_id);
     // Each topic with one of its subscribers.
     let mut subscribed = BTreeMap::new();
@@ -189,13 +192,13 @@ mod tests {
         let mut group = group("range", OF_T, &[&[]]);
         group.members[0].group_instance_id = Some("a".into());
         assert!(
-            of_group(&group, &|_| 1)
+            group_problem(&group, &|_| 1)
                 .unwrap()
                 .advice
                 .contains("static member")
         );
         let assignment = &mut group.members[0].member_assignment;
         assignment.truncate(assignment.len() - 4);
-        assert_eq!(of_group(&group, &|_| 1).unwrap().advice, MALFORMED);
+        assert_eq!(group_problem(&group, &|_| 1).unwrap().advice, MALFORMED);
     }
 }

@@ -5,20 +5,23 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
-use ottla_protocol::messages::{CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest, DescribeAclsResponse};
+use ottla_controller::decisions::{failed_creations, failed_deletions};
+use ottla_metadata::api_error::{ApiError, error_text};
+use ottla_metadata::image::AclsImage;
+use ottla_metadata::image::acls::{AclFilter, GROUP_PREFIX};
+use ottla_metadata::response_budget::{ResponseBudget, TOO_LARGE};
 use ottla_node::broker::Broker;
 use ottla_node::client_usage::handles;
 use ottla_node::client_usage::note::Note;
 use ottla_node::client_usage::refusal::Cause;
-use ottla_metadata::api_error::{ApiError, error_text};
-use ottla_controller::decisions::{failed_creations, failed_deletions};
-use ottla_metadata::image::AclsImage;
-use ottla_metadata::image::acls::{AclFilter, GROUP_PREFIX};
 use ottla_node::request::RequestContext;
-use ottla_metadata::response_budget::{ResponseBudget, TOO_LARGE};
+use ottla_protocol::ResponseError;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
+use ottla_protocol::messages::{
+    CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
+    DescribeAclsRequest, DescribeAclsResponse,
+};
 use ottla_security::{Operation, Resource};
 
 use super::{Errors, Handler, ThrottleTime};

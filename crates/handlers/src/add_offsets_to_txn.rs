@@ -6,18 +6,18 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+use ottla_config::topic_name::OFFSETS_TOPIC;
+use ottla_coordinator::transaction::state::Partitions;
 use ottla_node::broker::Broker;
 use ottla_node::client_usage::handles::invalid_request;
-use ottla_coordinator::transaction::state::Partitions;
-use ottla_config::topic_name::OFFSETS_TOPIC;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use ottla_security::{Operation, Resource};
 
-use super::{internal_topics, Errors, Handler, ThrottleTime};
 use super::outcomes::About;
 use super::transaction_request::{EMPTY_ID, TRANSACTIONS_V1, fenced_before, producer};
+use super::{Errors, Handler, ThrottleTime, internal_topics};
 
 /// First version that supports PRODUCER_FENCED.
 const FENCED_FROM: i16 = 2;

@@ -11,20 +11,26 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::PartitionIndex;
-use ottla_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
-use ottla_protocol::messages::add_partitions_to_txn_response::{AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult};
-use ottla_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use ottla_config::topic_name;
+use ottla_coordinator::transaction::state::Partitions;
 use ottla_node::broker::Broker;
 use ottla_node::client_usage::handles::invalid_request;
-use ottla_coordinator::transaction::state::Partitions;
-use ottla_config::topic_name;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::PartitionIndex;
+use ottla_protocol::messages::add_partitions_to_txn_request::{
+    AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
+use ottla_protocol::messages::add_partitions_to_txn_response::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
+};
+use ottla_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use ottla_security::{Operation, Resource};
 
 use super::outcomes::{About, NO_MESSAGE, Outcomes, by_name};
-use super::transaction_request::{EMPTY_ID, TRANSACTIONS_V1, TRANSACTIONS_V2, fenced_before, producer};
+use super::transaction_request::{
+    EMPTY_ID, TRANSACTIONS_V1, TRANSACTIONS_V2, fenced_before, producer,
+};
 use super::{Errors, Handler, ThrottleTime};
 
 /// First version with several transactions per request.

@@ -5,12 +5,12 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_controller::decisions::failed_alterations;
+use ottla_metadata::api_error::{ApiError, error_text};
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
-use ottla_node::broker::Broker;
-use ottla_metadata::api_error::{ApiError, error_text};
-use ottla_controller::decisions::failed_alterations;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 
 use super::{Errors, Handler, ThrottleTime};

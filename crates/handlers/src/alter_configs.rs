@@ -5,13 +5,13 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::messages::alter_configs_request::AlterConfigsResource;
-use ottla_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
-use ottla_node::broker::Broker;
-use ottla_node::client_usage::Client;
 use ottla_controller::decisions::RequestedConfig;
 use ottla_metadata::image::{ConfigResourceType, MetadataImage};
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::Client;
 use ottla_node::request::RequestContext;
+use ottla_protocol::messages::alter_configs_request::AlterConfigsResource;
+use ottla_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
 use super::{Errors, Handler, ThrottleTime};
 use forwarding::Forwarding;
@@ -76,7 +76,7 @@ fn note_resets(
             && ConfigResourceType(altered.resource_type) == ConfigResourceType::TOPIC
         {
             let topic = &altered.resource_name;
-            let client = Client::of(context);
+            let client = Client::from_context(context);
             (broker.usage).replaced_configs(
                 client,
                 topic,

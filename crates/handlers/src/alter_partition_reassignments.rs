@@ -4,15 +4,19 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_metadata::api_error::error_text;
+use ottla_metadata::image::stale_elr;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, PartitionIndex};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::alter_partition_reassignments_response::{ReassignablePartitionResponse, ReassignableTopicResponse};
-use ottla_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
-use ottla_node::broker::Broker;
-use ottla_metadata::api_error::error_text;
-use ottla_metadata::image::stale_elr;
-use ottla_node::request::RequestContext;
+use ottla_protocol::messages::alter_partition_reassignments_response::{
+    ReassignablePartitionResponse, ReassignableTopicResponse,
+};
+use ottla_protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+};
 use ottla_security::{Operation, Resource};
 
 use super::outcomes::by_name;

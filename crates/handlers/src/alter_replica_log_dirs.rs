@@ -7,16 +7,20 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
+use ottla_partition::manager::PartitionManager;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{PartitionIndex, TopicPartition};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::alter_replica_log_dirs_response::{AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult};
-use ottla_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName};
-use ottla_node::broker::Broker;
+use ottla_protocol::messages::alter_replica_log_dirs_response::{
+    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
+};
+use ottla_protocol::messages::{
+    AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName,
+};
 use ottla_runtime::computation::in_order::InOrder;
 use ottla_runtime::computation::spawn;
-use ottla_partition::manager::PartitionManager;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 use ottla_telemetry::events::words::{listed, quoted};
 use ottla_telemetry::events::{Action, NewEvent};

@@ -5,14 +5,16 @@
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
-use ottla_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
+use ottla_controller::decisions::failed_credentials;
+use ottla_metadata::api_error::{ApiError, error_text};
 use ottla_node::broker::Broker;
 use ottla_node::client_usage::cut;
-use ottla_metadata::api_error::{ApiError, error_text};
-use ottla_controller::decisions::failed_credentials;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
+use ottla_protocol::messages::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+};
 use ottla_security::sasl::scram::salted_password_len;
 use ottla_security::{Operation, Resource};
 use ottla_telemetry::problem::{Kind, Problem, Subject, Text};

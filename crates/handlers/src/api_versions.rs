@@ -12,15 +12,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_protocol::{ResponseError, api as wire};
-use ottla_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
-use ottla_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
-use ottla_node::broker::Broker;
 use ottla_client::SOFTWARE_NAME;
-use ottla_node::client_usage::handles::invalid_request;
 use ottla_metadata::features;
-use ottla_node::request::RequestContext;
 use ottla_metadata::features::KRAFT_VERSION_FEATURE;
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::handles::invalid_request;
+use ottla_node::request::RequestContext;
+use ottla_protocol::messages::api_versions_response::{
+    ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
+};
+use ottla_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
+use ottla_protocol::{ResponseError, api as wire};
 
 use super::outcomes::{About, Outcomes, copy};
 use super::{Api, Reply, ResponseFuture, apis_of, own_apis_of};
@@ -87,7 +89,7 @@ pub(super) const API: Api = Api {
             let key = ApiKey::ApiVersions as i16;
             list_errors(
                 &response,
-                &mut Outcomes::of(broker, context, (key, API.name), About::default()),
+                &mut Outcomes::for_request(broker, context, (key, API.name), About::default()),
             );
             Ok(Reply::Bytes(wire::encode_response(
                 key,

@@ -9,7 +9,11 @@ pub(super) const NOT_REQUESTED: i32 = i32::MIN;
 
 /// The operations that the client may perform on `resource` (`AuthHelper.authorizedOperations`). Without an authorizer
 /// they are all that exist for its type.
-pub(super) fn of(broker: &Broker, context: &RequestContext<'_>, resource: Resource<'_>) -> i32 {
+pub(super) fn bit_field(
+    broker: &Broker,
+    context: &RequestContext<'_>,
+    resource: Resource<'_>,
+) -> i32 {
     let subject = context.connection.subject();
     supported(resource.resource_type())
         .iter()
@@ -20,7 +24,7 @@ pub(super) fn of(broker: &Broker, context: &RequestContext<'_>, resource: Resour
 /// The operations on a cluster, or none if the client may not describe it (`AuthHelper.computeDescribeClusterResponse`).
 pub(super) fn on_cluster(broker: &Broker, context: &RequestContext<'_>) -> i32 {
     match broker.authorize(context, Operation::Describe, Resource::Cluster) {
-        true => of(broker, context, Resource::Cluster),
+        true => bit_field(broker, context, Resource::Cluster),
         false => 0,
     }
 }

@@ -7,17 +7,20 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
+use ottla_metadata::image::ConfigResourceType;
+use ottla_metadata::random_id::new_id;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::compression::{Compression, decompress};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest, PushTelemetryResponse};
-use uuid::Uuid;
-use ottla_node::broker::Broker;
-use ottla_metadata::image::ConfigResourceType;
-use ottla_metadata::random_id::new_id;
-use ottla_node::request::RequestContext;
+use ottla_protocol::messages::{
+    GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest,
+    PushTelemetryResponse,
+};
 use ottla_telemetry::client_metrics::Push;
 use ottla_telemetry::client_metrics::subscription::{ClientAttributes, Requested};
+use uuid::Uuid;
 
 use super::{Errors, Handler, ThrottleTime};
 
@@ -176,5 +179,5 @@ fn requested(broker: &Broker, client: &ClientAttributes) -> Requested {
     let subscriptions = resources
         .filter(|resource| resource.resource_type == ConfigResourceType::CLIENT_METRICS)
         .map(|resource| image.configs.get(resource));
-    Requested::of(client, subscriptions)
+    Requested::for_client(client, subscriptions)
 }

@@ -8,13 +8,15 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicName};
+use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
 use ottla_node::broker::Broker;
 use ottla_node::client_usage::handles;
 use ottla_node::client_usage::note::Note;
-use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicName,
+};
 use ottla_security::{Operation, Resource};
 
 use super::group_membership::note_membership;

@@ -3,13 +3,19 @@
 //!
 //! There is neither Vote nor BeginQuorumEpoch: the voters of Apache Kafka cannot share a quorum with this node.
 
-use ottla_protocol::ResponseError;
-use ottla_node::broker::Broker;
 use ottla_controller::server::ControllerServer;
+use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
 use ottla_security::{Operation, Resource};
 
-use super::{Api, acls, alter_client_quotas, alter_configs, alter_partition_reassignments, alter_user_scram_credentials, api, api_versions, create_partitions, create_topics, delegation_tokens, delete_topics, describe_configs, describe_user_scram_credentials, elect_leaders, incremental_alter_configs, list_partition_reassignments, sasl, unregister_broker, unregister_controller, update_features};
+use super::{
+    Api, acls, alter_client_quotas, alter_configs, alter_partition_reassignments,
+    alter_user_scram_credentials, api, api_versions, create_partitions, create_topics,
+    delegation_tokens, delete_topics, describe_configs, describe_user_scram_credentials,
+    elect_leaders, incremental_alter_configs, list_partition_reassignments, sasl,
+    unregister_broker, unregister_controller, update_features,
+};
 
 mod allocate_producer_ids;
 mod alter_partition;

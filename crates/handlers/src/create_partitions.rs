@@ -5,14 +5,14 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
-use ottla_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use ottla_node::broker::Broker;
 use ottla_node::client_usage::handles;
 use ottla_node::client_usage::note::Note;
 use ottla_node::client_usage::refusal::Cause;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
+use ottla_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use ottla_security::Operation;
 
 use super::mutation_quota::QuotaLimitedController;

@@ -7,17 +7,19 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
 use ottla_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
-use ottla_node::broker::Broker;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 
 use super::mutation_quota::QuotaLimitedController;
 use super::outcomes::by_name;
-use super::{Errors, Handler, ThrottleTime, denied, mirror_topics, protected_topics, undelete_topic};
+use super::{
+    Errors, Handler, ThrottleTime, denied, mirror_topics, protected_topics, undelete_topic,
+};
 
 /// First version that supports THROTTLING_QUOTA_EXCEEDED.
 const STRICT_FROM: i16 = 6;

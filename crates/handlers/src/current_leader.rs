@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use ottla_protocol::{ResponseError, messages};
+use ottla_metadata::service::MetadataService;
+use ottla_node::request::ConnectionContext;
 use ottla_protocol::declared::share_fetch;
 use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
 use ottla_protocol::messages::{fetch_response, produce_response};
-use ottla_metadata::service::MetadataService;
-use ottla_node::request::ConnectionContext;
+use ottla_protocol::{ResponseError, messages};
 
 use super::nodes::{Node, node};
 

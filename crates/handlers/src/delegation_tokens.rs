@@ -7,16 +7,22 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_config::SecurityProtocol;
+use ottla_metadata::image::delegation_tokens::DelegationToken;
+use ottla_metadata::response_budget::ResponseBudget;
+use ottla_node::broker::Broker;
+use ottla_node::request::{RequestContext, forwarded};
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::describe_delegation_token_request::DescribeDelegationTokenOwner;
-use ottla_protocol::messages::describe_delegation_token_response::{DescribedDelegationToken, DescribedDelegationTokenRenewer};
-use ottla_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse, DescribeDelegationTokenRequest, DescribeDelegationTokenResponse, ExpireDelegationTokenRequest, ExpireDelegationTokenResponse, RenewDelegationTokenRequest, RenewDelegationTokenResponse};
-use ottla_node::broker::Broker;
-use ottla_config::SecurityProtocol;
-use ottla_metadata::image::delegation_tokens::DelegationToken;
-use ottla_node::request::{RequestContext, forwarded};
-use ottla_metadata::response_budget::ResponseBudget;
+use ottla_protocol::messages::describe_delegation_token_response::{
+    DescribedDelegationToken, DescribedDelegationTokenRenewer,
+};
+use ottla_protocol::messages::{
+    CreateDelegationTokenRequest, CreateDelegationTokenResponse, DescribeDelegationTokenRequest,
+    DescribeDelegationTokenResponse, ExpireDelegationTokenRequest, ExpireDelegationTokenResponse,
+    RenewDelegationTokenRequest, RenewDelegationTokenResponse,
+};
 use ottla_security::{Operation, Principal, Resource};
 
 use super::{Errors, Handler, ThrottleTime};
@@ -70,7 +76,7 @@ impl Handler for CreateDelegationToken {
         request: CreateDelegationTokenRequest,
     ) -> CreateDelegationTokenResponse {
         let requester = context.connection.user();
-        let owner = Owner::of(&request, requester);
+        let owner = Owner::from_request(&request, requester);
         let response = match check_creation(broker, context, &request, &owner) {
             Ok(()) => {
                 let controller = broker.controller(context);
@@ -97,7 +103,7 @@ struct Owner {
 }
 
 impl Owner {
-    fn of(request: &CreateDelegationTokenRequest, requester: &str) -> Self {
+    fn from_request(request: &CreateDelegationTokenRequest, requester: &str) -> Self {
         let name = request.owner_principal_name.clone();
         match name.filter(|name| !name.is_empty()) {
             Some(name) => Self {

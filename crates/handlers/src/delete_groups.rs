@@ -3,13 +3,13 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
+use ottla_coordinator::share_progress;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::delete_groups_response::DeletableGroupResult;
 use ottla_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
-use ottla_node::broker::Broker;
-use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
-use ottla_coordinator::share_progress;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 use ottla_telemetry::events::words::quoted;
 use ottla_telemetry::events::{Action, NewEvent};

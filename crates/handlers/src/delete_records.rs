@@ -17,21 +17,23 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
-use ottla_protocol::messages::delete_records_request::DeleteRecordsPartition;
-use ottla_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
-use ottla_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
-use ottla_protocol::{ResponseError, deletion_fields};
-use tokio::time::{Instant, sleep};
 use ottla_node::broker::Broker;
-use ottla_runtime::computation::in_order::InOrder;
-use ottla_runtime::computation::spawn;
+use ottla_node::request::RequestContext;
 use ottla_partition::Partition;
 use ottla_partition::manager::PartitionManager;
-use ottla_node::request::RequestContext;
+use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
+use ottla_protocol::messages::delete_records_request::DeleteRecordsPartition;
+use ottla_protocol::messages::delete_records_response::{
+    DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
+};
+use ottla_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
+use ottla_protocol::{ResponseError, deletion_fields};
+use ottla_runtime::computation::in_order::InOrder;
+use ottla_runtime::computation::spawn;
 use ottla_security::Operation;
 use ottla_telemetry::events::words::listed;
 use ottla_telemetry::events::{Action, NewEvent};
+use tokio::time::{Instant, sleep};
 
 use super::outcomes::{NO_MESSAGE, by_name};
 use super::{Errors, Handler, ThrottleTime, denied};

@@ -5,18 +5,18 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_metadata::api_error::error_text;
+use ottla_metadata::image::MetadataImage;
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::handles::invalid_request;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::delete_topics_response::DeletableTopicResult;
 use ottla_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
-use uuid::Uuid;
-use ottla_node::broker::Broker;
-use ottla_node::client_usage::handles::invalid_request;
-use ottla_metadata::api_error::error_text;
-use ottla_metadata::image::MetadataImage;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
+use uuid::Uuid;
 
 use super::mutation_quota::QuotaLimitedController;
 use super::outcomes::either;

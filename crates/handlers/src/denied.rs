@@ -1,11 +1,11 @@
 //! The parts of a request that the client's ACLs do not allow.
 
+use ottla_metadata::image::ConfigResourceType;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::TopicName;
-use ottla_node::broker::Broker;
 use ottla_runtime::computation::in_order::InOrder;
-use ottla_metadata::image::ConfigResourceType;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 
 /// The topics among `names` on which the client may not perform `operation`, sorted.

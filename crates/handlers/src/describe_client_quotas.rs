@@ -5,16 +5,16 @@
 use std::collections::{BTreeMap, HashMap};
 use std::ops::RangeInclusive;
 
+use ottla_metadata::image::{ClientQuotaEntity, ClientQuotasImage};
+use ottla_metadata::response_budget;
+use ottla_metadata::response_budget::ResponseBudget;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::describe_client_quotas_request::ComponentData;
 use ottla_protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
 use ottla_protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
-use ottla_node::broker::Broker;
-use ottla_metadata::image::{ClientQuotaEntity, ClientQuotasImage};
-use ottla_node::request::RequestContext;
-use ottla_metadata::response_budget;
-use ottla_metadata::response_budget::ResponseBudget;
 use ottla_security::{Operation, Resource};
 
 use super::{Errors, Handler, ThrottleTime};

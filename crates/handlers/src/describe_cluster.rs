@@ -4,15 +4,15 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use ottla_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
-use ottla_node::broker::Broker;
-use ottla_node::request::RequestContext;
 
-use super::{authorized_operations, Errors, Handler, ThrottleTime};
 use super::nodes::{Node, nodes};
+use super::{Errors, Handler, ThrottleTime, authorized_operations};
 
 /// `EndpointType.BROKER`.
 const BROKER: i8 = 1;
@@ -116,9 +116,9 @@ fn described(node: &Node) -> DescribeClusterBroker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_node::broker::testing::broker;
     use crate::testing::call;
     use ottla_controller::testing::service;
+    use ottla_node::broker::testing::broker;
 
     async fn ask(version: i16, request: &DescribeClusterRequest) -> DescribeClusterResponse {
         let broker = broker(service(&[("broker.rack", "r")]));

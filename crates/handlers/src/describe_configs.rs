@@ -9,26 +9,28 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use ottla_config::client_metrics::CLIENT_METRICS_KEYS;
+use ottla_config::dynamic::{ConfigEntry, ConfigSource, DYNAMIC_ONLY_KEYS, Layers};
+use ottla_config::dynamic_group::INTERNAL_KEYS;
+use ottla_config::{GROUP_KEYS, KEYS, Key, dynamic, topic_name};
+use ottla_metadata::api_error::error_text;
+use ottla_metadata::deleted_topic::LISTING;
+use ottla_metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_metadata::replication_settings::{DEFAULT_FACTOR, default_factor};
+use ottla_metadata::response_budget;
+use ottla_metadata::response_budget::ResponseBudget;
+use ottla_metadata::service::MetadataService;
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::handles;
+use ottla_node::request::RequestContext;
+use ottla_partition::kept_tail;
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::{Message, StrBytes};
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym};
+use ottla_protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
+};
 use ottla_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use ottla_node::broker::Broker;
-use ottla_node::client_usage::handles;
-use ottla_config::client_metrics::CLIENT_METRICS_KEYS;
-use ottla_config::{dynamic, GROUP_KEYS, KEYS, Key, topic_name};
-use ottla_config::dynamic::{ConfigEntry, ConfigSource, DYNAMIC_ONLY_KEYS, Layers};
-use ottla_config::dynamic_group::INTERNAL_KEYS;
-use ottla_metadata::api_error::error_text;
-use ottla_metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
-use ottla_metadata::replication_settings::{DEFAULT_FACTOR, default_factor};
-use ottla_metadata::service::MetadataService;
-use ottla_partition::kept_tail;
-use ottla_metadata::deleted_topic::LISTING;
-use ottla_node::request::RequestContext;
-use ottla_metadata::response_budget;
-use ottla_metadata::response_budget::ResponseBudget;
 use ottla_security::Operation;
 use ottla_telemetry::log::loggers;
 

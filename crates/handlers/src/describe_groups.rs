@@ -7,18 +7,18 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
+use ottla_metadata::response_budget::ResponseBudget;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::{Message, StrBytes};
 use ottla_protocol::messages::describe_groups_response::DescribedGroup;
 use ottla_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
-use ottla_node::broker::Broker;
-use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
-use ottla_node::request::RequestContext;
-use ottla_metadata::response_budget::ResponseBudget;
 use ottla_security::{Operation, Resource};
 
-use super::{authorized_operations, Errors, Handler, ThrottleTime};
 use super::group_request::{by_shard, origin};
+use super::{Errors, Handler, ThrottleTime, authorized_operations};
 
 /// The DescribeGroups API.
 #[derive(Debug)]
@@ -68,9 +68,11 @@ impl Handler for DescribeGroups {
         }
         for group in &mut groups {
             group.authorized_operations = match request.include_authorized_operations {
-                true if group.error_code == 0 => {
-                    authorized_operations::of(broker, context, Resource::Group(&group.group_id))
-                }
+                true if group.error_code == 0 => authorized_operations::bit_field(
+                    broker,
+                    context,
+                    Resource::Group(&group.group_id),
+                ),
                 _ => authorized_operations::NOT_REQUESTED,
             };
         }

@@ -11,16 +11,19 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::declared::describe_log_dirs::{DescribableLogDirTopic, DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic};
-use ottla_protocol::ids::TopicPartition;
-use ottla_storage::log_manager::{FutureLog, LogManager, PartitionLog};
+use ottla_metadata::record::MetadataVersion;
 use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::describe_log_dirs::{
+    DescribableLogDirTopic, DescribeLogDirsPartition, DescribeLogDirsRequest,
+    DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic,
+};
+use ottla_protocol::ids::TopicPartition;
 use ottla_runtime::computation::in_order::InOrder;
 use ottla_runtime::computation::spawn;
-use ottla_metadata::record::MetadataVersion;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
+use ottla_storage::log_manager::{FutureLog, LogManager, PartitionLog};
 use ottla_telemetry::disk::Space;
 
 use super::{Errors, Handler, ThrottleTime};
@@ -72,7 +75,7 @@ fn respond(
     request: DescribeLogDirsRequest,
     has_cordons: bool,
 ) -> DescribeLogDirsResponse {
-    let wanted = request.topics.map(RequestedPartitions::of);
+    let wanted = request.topics.map(RequestedPartitions::from_topics);
     let is_wanted = |partition: &TopicPartition| {
         let wanted = wanted.as_ref();
         wanted.is_none_or(|wanted| wanted.contains(partition))
@@ -110,7 +113,7 @@ fn respond(
 struct RequestedPartitions(HashMap<String, BTreeSet<i32>>);
 
 impl RequestedPartitions {
-    fn of(topics: Vec<DescribableLogDirTopic>) -> Self {
+    fn from_topics(topics: Vec<DescribableLogDirTopic>) -> Self {
         let mut wanted: HashMap<String, BTreeSet<i32>> = HashMap::new();
         for topic in topics {
             let partitions = wanted.entry(topic.topic).or_default();
@@ -168,7 +171,7 @@ fn describe(dir: &Path, logs: Vec<Found>) -> DescribeLogDirsResult {
         log_dir: path.to_string_lossy().into_owned(),
         ..Default::default()
     };
-    match Space::of(dir) {
+    match Space::for_path(dir) {
         Ok(space) => DescribeLogDirsResult {
             total_bytes: signed(space.total),
             usable_bytes: signed(space.free),

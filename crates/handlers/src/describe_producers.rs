@@ -6,20 +6,22 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use ottla_protocol::{ResponseError, messages};
-use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId};
-use ottla_protocol::kafka_protocol::protocol::{Message, StrBytes};
-use ottla_protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
-use ottla_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
-use ottla_storage::producer_state::ProducerEntry;
-use ottla_node::broker::Broker;
-use ottla_metadata::api_error::error_text;
 use ottla_config::topic_name;
-use ottla_partition::topic::Topic;
-use ottla_node::request::RequestContext;
+use ottla_metadata::api_error::error_text;
 use ottla_metadata::response_budget;
 use ottla_metadata::response_budget::ResponseBudget;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
+use ottla_partition::topic::Topic;
+use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId};
+use ottla_protocol::kafka_protocol::protocol::{Message, StrBytes};
+use ottla_protocol::messages::describe_producers_response::{
+    PartitionResponse, ProducerState, TopicResponse,
+};
+use ottla_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
+use ottla_protocol::{ResponseError, messages};
 use ottla_security::{Operation, Resource};
+use ottla_storage::producer_state::ProducerEntry;
 
 use super::outcomes::by_name;
 use super::{Errors, Handler, ThrottleTime};

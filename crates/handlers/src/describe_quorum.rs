@@ -6,17 +6,19 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::{ResponseError, ids};
-use ottla_protocol::ids::Timestamp;
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
-use ottla_protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
-use ottla_node::broker::Broker;
+use ottla_config::topic_name;
 use ottla_metadata::api_error::error_text;
 use ottla_metadata::record::control::VoterEndpoint;
 use ottla_metadata::service::MetadataService;
-use ottla_config::topic_name;
+use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ids::Timestamp;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::describe_quorum_response::{
+    Listener, Node, PartitionData, ReplicaState, TopicData,
+};
+use ottla_protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
+use ottla_protocol::{ResponseError, ids};
 use ottla_security::{Operation, Resource};
 
 use super::outcomes::by_name;
@@ -179,9 +181,9 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use ottla_node::broker::testing::{NOW, broker};
     use crate::testing::call;
     use ottla_controller::testing::service;
+    use ottla_node::broker::testing::{NOW, broker};
 
     fn ask(topic: &'static str, partition: i32) -> DescribeQuorumRequest {
         let partition = PartitionData::default().with_partition_index(partition);

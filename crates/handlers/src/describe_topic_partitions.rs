@@ -3,24 +3,28 @@
 //! Version 0. Topics are sorted by name. If a page is incomplete, its cursor contains the next partition. An empty list
 //! of topics requests all. The size of a page is limited by the client and by `max.request.partition.size.limit`.
 
-use std::ops::RangeInclusive;
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
+use ottla_config::topic_name;
+use ottla_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::handles::invalid_request;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::PartitionIndex;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::describe_topic_partitions_response::{Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic};
-use ottla_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName};
-use ottla_node::broker::Broker;
-use ottla_node::client_usage::handles::invalid_request;
-use ottla_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
-use ottla_config::topic_name;
-use ottla_node::request::RequestContext;
+use ottla_protocol::messages::describe_topic_partitions_response::{
+    Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
+};
+use ottla_protocol::messages::{
+    DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName,
+};
 use ottla_security::{Operation, Resource};
 
-use super::{authorized_operations, partition_view, Errors, Handler, ThrottleTime};
 use super::nodes::{Node, nodes};
 use super::outcomes::{About, NO_MESSAGE, either};
+use super::{Errors, Handler, ThrottleTime, authorized_operations, partition_view};
 
 /// The DescribeTopicPartitions API.
 #[derive(Debug)]
@@ -200,7 +204,7 @@ impl Page<'_> {
     }
 
     fn operations(&self, name: &str) -> i32 {
-        authorized_operations::of(self.broker, self.context, Resource::Topic(name))
+        authorized_operations::bit_field(self.broker, self.context, Resource::Topic(name))
     }
 
     fn partition(
@@ -256,8 +260,8 @@ mod tests {
 
     use super::*;
     use crate::metadata::tests::image;
-    use ottla_node::broker::testing::{broker, fixed};
     use crate::testing::call;
+    use ottla_node::broker::testing::{broker, fixed};
 
     fn name(name: &str) -> TopicName {
         TopicName(StrBytes::from_string(name.to_owned()))

@@ -2,14 +2,16 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_coordinator::transaction::message::Description;
+use ottla_metadata::response_budget::ResponseBudget;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::{Message, StrBytes};
 use ottla_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
-use ottla_protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse, ProducerId, TransactionalId};
-use ottla_node::broker::Broker;
-use ottla_coordinator::transaction::message::Description;
-use ottla_node::request::RequestContext;
-use ottla_metadata::response_budget::ResponseBudget;
+use ottla_protocol::messages::{
+    DescribeTransactionsRequest, DescribeTransactionsResponse, ProducerId, TransactionalId,
+};
 use ottla_security::{Operation, Resource};
 
 use super::outcomes::About;

@@ -7,13 +7,17 @@
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::describe_user_scram_credentials_response::{CredentialInfo, DescribeUserScramCredentialsResult};
-use ottla_protocol::messages::{DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
-use ottla_node::broker::Broker;
+use ottla_protocol::messages::describe_user_scram_credentials_response::{
+    CredentialInfo, DescribeUserScramCredentialsResult,
+};
+use ottla_protocol::messages::{
+    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
+};
 use ottla_runtime::computation::in_order::InOrder;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 
 use super::{Errors, Handler, ThrottleTime};
@@ -104,10 +108,10 @@ mod tests {
     use ottla_protocol::messages::describe_user_scram_credentials_request::UserName;
 
     use super::*;
-    use ottla_node::broker::testing::{broker, fixed};
     use crate::testing::call;
     use ottla_metadata::image::MetadataImage;
     use ottla_metadata::record::UserScramCredentialRecord;
+    use ottla_node::broker::testing::{broker, fixed};
 
     /// `a` has both mechanisms, `b` has one.
     fn image() -> MetadataImage {

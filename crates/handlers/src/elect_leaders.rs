@@ -5,13 +5,13 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_metadata::api_error::error_text;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::elect_leaders_request::TopicPartitions;
 use ottla_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use ottla_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
-use ottla_node::broker::Broker;
-use ottla_metadata::api_error::error_text;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 
 use super::outcomes::by_name;

@@ -8,16 +8,18 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 use ottla_node::broker::Broker;
 use ottla_node::client_usage::handles::invalid_request;
 use ottla_node::faults;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 use ottla_security::{Operation, Resource};
 
 use super::outcomes::About;
-use super::transaction_request::{EMPTY_ID, TRANSACTIONS_V1, TRANSACTIONS_V2, fenced_before, producer};
+use super::transaction_request::{
+    EMPTY_ID, TRANSACTIONS_V1, TRANSACTIONS_V2, fenced_before, producer,
+};
 use super::{Errors, Handler, ThrottleTime};
 
 /// First version that bumps the epoch.

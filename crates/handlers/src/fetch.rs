@@ -23,22 +23,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::is_of_ottla;
+use ottla_node::faults;
+use ottla_node::request::RequestContext;
+use ottla_partition::Isolation;
+use ottla_partition::consumer_positions::{ConsumerFetch, FetchOutcome};
+use ottla_partition::delayed_fetch::DelayedFetch;
+use ottla_partition::fetch_session::FetchSession;
+use ottla_partition::waiters::Wakeup;
 use ottla_protocol::api::EncodeError;
 use ottla_protocol::fetch_request;
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::fetch_request::FetchTopic;
 use ottla_protocol::messages::{ApiKey, FetchRequest, FetchResponse};
-use ottla_node::broker::Broker;
-use ottla_node::client_usage::is_of_ottla;
-use ottla_node::faults;
-use ottla_partition::Isolation;
-use ottla_partition::consumer_positions::{ConsumerFetch, FetchOutcome};
-use ottla_partition::delayed_fetch::DelayedFetch;
-use ottla_partition::fetch_session::FetchSession;
-use ottla_partition::waiters::Wakeup;
 use ottla_replication::replica::repair::READING_BROKER;
-use ottla_node::request::RequestContext;
 use ottla_telemetry::request::FetchedBy;
 
 use super::current_leader::CurrentLeaders;
@@ -63,7 +63,7 @@ mod read;
 #[cfg(test)]
 mod tests;
 
-pub(super) use max_bytes::of_response as max_response_bytes;
+pub(super) use max_bytes::response_limit as max_response_bytes;
 
 /// First version whose responses name the current leader.
 const CURRENT_LEADER_FROM: i16 = 16;
@@ -87,7 +87,8 @@ pub(super) const API: Api = Api {
             // Commands such as `ottla group describe` fetch without a wait to count records. They are no consumers.
             let is_consumer = request.max_wait_ms > 0 || !is_of_ottla(context.connection);
             fetched.count_traffic(broker, context, is_consumer);
-            let mut errors = Outcomes::of(broker, context, (API.key, API.name), About::default());
+            let mut errors =
+                Outcomes::for_request(broker, context, (API.key, API.name), About::default());
             list_errors(&fetched.response, &mut errors);
             Ok(Reply::Parts(
                 fetched.into_parts(context.correlation_id, version)?,
@@ -169,7 +170,7 @@ impl<'a> Fetch<'a> {
         version: i16,
         request: &FetchRequest,
     ) -> Self {
-        let fetcher = Fetcher::of(version, request);
+        let fetcher = Fetcher::from_request(version, request);
         Self {
             broker,
             context,
@@ -183,7 +184,7 @@ impl<'a> Fetch<'a> {
             },
             max_bytes: match fetcher {
                 Fetcher::Consumer => max_response_bytes(broker, context, request.max_bytes),
-                Fetcher::Follower(_) => max_bytes::of_follower(broker, request.max_bytes),
+                Fetcher::Follower(_) => max_bytes::follower_limit(broker, request.max_bytes),
             },
             min_bytes: u64::try_from(request.min_bytes).unwrap_or(0),
             max_wait: context.max_wait(request.max_wait_ms),
@@ -195,7 +196,7 @@ impl<'a> Fetch<'a> {
         let asked = RequestedPartitions::new(self, topics);
         let delayed = self.delayed();
         let tally = |read: &Read, wakeup: &Arc<Wakeup>| {
-            ByteTally::new(self, read, || Changes::of_request(&asked, wakeup))
+            ByteTally::new(self, read, || Changes::for_request(&asked, wakeup))
         };
         let reading = delayed.run(|| self.read(&asked), |_| asked.watch(), tally);
         let (mut read, time) = reading.await;

@@ -7,21 +7,21 @@
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 
-use ottla_node::broker::Broker;
-use ottla_node::client_usage::handles::invalid_request;
 use ottla_coordinator::share::message::SharePartitionKey;
 use ottla_metadata::api_error::error_text;
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::handles::invalid_request;
 use ottla_node::request::RequestContext;
-use ottla_security::{Operation, Resource};
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::find_coordinator_response::Coordinator;
 use ottla_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
+use ottla_security::{Operation, Resource};
 
 use super::group_request::serves_share_groups;
-use super::{internal_topics, Errors, Handler, ThrottleTime};
 use super::nodes::{Node, nodes};
 use super::outcomes::About;
+use super::{Errors, Handler, ThrottleTime, internal_topics};
 
 /// `CoordinatorType.GROUP`.
 const GROUP: i8 = 0;

@@ -1,9 +1,11 @@
 //! The events of a group's offsets. They depend on the connection, which a coordinator's shard does not know.
 
-use ottla_protocol::messages::offset_commit_request::OffsetCommitRequest;
-use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::messages::offset_commit_request::OffsetCommitRequest;
+use ottla_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
 use ottla_telemetry::events::words::{listed, quoted};
 use ottla_telemetry::events::{Action, NewEvent};
 

@@ -1,9 +1,9 @@
 //! Follows how connections join and leave groups, which a coordinator's shard does not know.
 
+use ottla_coordinator::group::message::GroupRequest;
 use ottla_node::broker::Broker;
 use ottla_node::client_usage::Client;
 use ottla_node::client_usage::refusal::span_of;
-use ottla_coordinator::group::message::GroupRequest;
 use ottla_node::request::RequestContext;
 use ottla_telemetry::events::words::quoted;
 use ottla_telemetry::events::{Action, NewEvent};
@@ -70,7 +70,7 @@ fn reports_late_poll(request: &GroupRequest) -> bool {
 
 /// A member of a streams group has asked all instances of its application to stop.
 pub(super) fn note_shutdown(broker: &Broker, context: &RequestContext<'_>, group: &str) {
-    let client = Client::of(context);
+    let client = Client::from_context(context);
     let text = "client "
         + Text::name(&client.id)
         + " has shut down all instances of the Streams application "

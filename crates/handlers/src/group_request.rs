@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{Offset, PartitionIndex};
-use ottla_node::broker::Broker;
-use ottla_runtime::computation::in_order::InOrder;
 use ottla_coordinator::group::message::{GroupRequest, GroupResponse, Origin};
 use ottla_coordinator::group::topic_access::TopicAccess;
-use ottla_node::faults;
 use ottla_metadata::restore::was_restored;
-use ottla_partition::pending_commits::PendingCommits;
+use ottla_node::broker::Broker;
+use ottla_node::faults;
 use ottla_node::request::RequestContext;
+use ottla_partition::pending_commits::PendingCommits;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{Offset, PartitionIndex};
+use ottla_runtime::computation::in_order::InOrder;
 use ottla_security::{Operation, Resource, Subject};
 
 /// How long a new member waits for its coordinator to start, and how often it looks.

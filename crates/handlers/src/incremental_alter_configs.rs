@@ -6,11 +6,11 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_controller::decisions::RequestedConfig;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use ottla_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
-use ottla_node::broker::Broker;
-use ottla_controller::decisions::RequestedConfig;
-use ottla_node::request::RequestContext;
 
 use super::alter_configs::forwarding::Forwarding;
 use super::alter_configs::preprocess::Preprocess;

@@ -8,18 +8,18 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use ottla_protocol::{ResponseError, ids};
-use ottla_protocol::ids::ProducerEpoch;
-use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
-use ottla_node::broker::Broker;
-use ottla_node::client_usage::{Client, handles};
-use ottla_node::client_usage::handles::invalid_request;
-use ottla_node::client_usage::note::Note;
-use ottla_node::client_usage::refusal::Refusal;
 use ottla_coordinator::transaction::state::TransactionState;
 use ottla_metadata::restore::was_restored_within;
 use ottla_metadata::service::MetadataService;
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::handles::invalid_request;
+use ottla_node::client_usage::note::Note;
+use ottla_node::client_usage::refusal::Refusal;
+use ottla_node::client_usage::{Client, handles};
 use ottla_node::request::RequestContext;
+use ottla_protocol::ids::ProducerEpoch;
+use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
+use ottla_protocol::{ResponseError, ids};
 use ottla_security::{Operation, Resource, ResourceType};
 
 use super::outcomes::About;
@@ -99,7 +99,7 @@ async fn note_abandoned_transaction(
     } else if previous == Some((transaction.producer_id, transaction.producer_epoch)) {
         broker
             .usage
-            .add_to_streak(&Client::of(context), &Refusal::of_epoch_bump(id));
+            .add_to_streak(&Client::from_context(context), &Refusal::for_epoch_bump(id));
     }
 }
 
@@ -173,7 +173,7 @@ fn authorize(
         ),
     };
     if !is_allowed && transactional_id.is_none() {
-        handles::explain(Note::of_denial(
+        handles::explain(Note::for_denial(
             Operation::Write,
             Resource::Topic(""),
             false,
@@ -231,9 +231,9 @@ mod tests {
     use ottla_protocol::messages::TransactionalId;
 
     use super::*;
-    use ottla_node::broker::testing::broker;
     use crate::testing::call;
     use ottla_controller::testing::service;
+    use ottla_node::broker::testing::broker;
 
     fn idempotent() -> InitProducerIdRequest {
         InitProducerIdRequest::default()

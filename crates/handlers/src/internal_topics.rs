@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use ottla_config::key_name;
+use ottla_config::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use ottla_coordinator::internal_topic;
+use ottla_coordinator::internal_topic::config;
+use ottla_node::broker::Broker;
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
-use ottla_node::broker::Broker;
-use ottla_coordinator::internal_topic;
-use ottla_coordinator::internal_topic::config;
-use ottla_config::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_telemetry::problem::{Kind, Problem, Subject};
 
 /// How long a topic that could not be created stays in the list of problems. Clients that need it keep asking.

@@ -36,14 +36,14 @@ use std::ops::RangeInclusive;
 use std::pin::Pin;
 
 use bytes::Bytes;
+use ottla_config::BrokerConfig;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
+use ottla_node::request::response::{Reply, RequestError};
 use ottla_protocol::api as wire;
 use ottla_protocol::api::RequestPrefix;
 use ottla_protocol::kafka_protocol::protocol::Request;
 use ottla_protocol::messages::{ApiKey, GetTelemetrySubscriptionsRequest, PushTelemetryRequest};
-use ottla_node::broker::Broker;
-use ottla_config::BrokerConfig;
-use ottla_node::request::RequestContext;
-use ottla_node::request::response::{Reply, RequestError};
 
 use self::outcomes::{About, Outcomes};
 
@@ -395,7 +395,7 @@ fn run<'a, H: Handler>(
         if !H::IS_EXEMPT {
             (H::THROTTLE_TIME)(&mut response, context.throttle_time_ms(broker.quotas()));
         }
-        let mut errors = Outcomes::of(broker, context, (H::Request::KEY, H::NAME), about);
+        let mut errors = Outcomes::for_request(broker, context, (H::Request::KEY, H::NAME), about);
         (H::ERRORS)(&response, &mut errors);
         drop(errors);
         Ok(Reply::Bytes(wire::encode_response(

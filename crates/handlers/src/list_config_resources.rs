@@ -7,14 +7,14 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_metadata::image::{ConfigResourceType, MetadataImage};
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::list_config_resources_response::ConfigResource;
 use ottla_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
-use ottla_node::broker::Broker;
 use ottla_runtime::computation::in_order::InOrder;
-use ottla_metadata::image::{ConfigResourceType, MetadataImage};
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 
 use super::{Errors, Handler, ThrottleTime};

@@ -5,11 +5,11 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use ottla_coordinator::group::message::{GroupFilter, GroupRequest, GroupResponse};
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 use ottla_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
-use ottla_node::broker::Broker;
-use ottla_coordinator::group::message::{GroupFilter, GroupRequest, GroupResponse};
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 
 use super::{Errors, Handler, ThrottleTime};
@@ -31,7 +31,7 @@ impl Handler for ListGroups {
         _: i16,
         request: ListGroupsRequest,
     ) -> ListGroupsResponse {
-        let filter = Arc::new(GroupFilter::of(&request));
+        let filter = Arc::new(GroupFilter::from_request(&request));
         let mut groups = Vec::new();
         for shard in broker.groups().led_shards() {
             let request = GroupRequest::ListGroups(Arc::clone(&filter));

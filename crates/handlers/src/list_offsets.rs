@@ -19,19 +19,21 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use ottla_metadata::expired_records::ExpiredRecords;
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::handles::invalid_request;
+use ottla_node::request::RequestContext;
+use ottla_partition::topic::Topic;
+use ottla_partition::{Isolation, Partition, error_code};
 use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 use ottla_protocol::list_offsets_v0::ListOffsetsRequestV0;
 use ottla_protocol::messages::list_offsets_request::ListOffsetsPartition;
-use ottla_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
+use ottla_protocol::messages::list_offsets_response::{
+    ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+};
 use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use ottla_protocol::{ResponseError, deletion_fields};
-use ottla_node::broker::Broker;
-use ottla_node::client_usage::handles::invalid_request;
-use ottla_metadata::expired_records::ExpiredRecords;
 use ottla_runtime::computation::spawn;
-use ottla_partition::{error_code, Isolation, Partition};
-use ottla_partition::topic::Topic;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 
 use super::outcomes::{NO_MESSAGE, by_name};
@@ -261,7 +263,8 @@ async fn find(
             epoch.unwrap_or(partition.leader_epoch()),
         ))
     };
-    let copied_until = || (partition.copied_until()).map_err(|error| error_code::of_read(&error));
+    let copied_until =
+        || (partition.copied_until()).map_err(|error| error_code::for_read_error(&error));
     let earliest = visible.offsets.log_start;
     let found = match query.timestamp {
         // Its searches still end where a consumer's do: our commands use this id to find expired records.
@@ -325,7 +328,7 @@ async fn expired_records(
     let (partition, now) = (Arc::clone(partition), broker.now());
     let expired = spawn::blocking(move || partition.expired_records(now)).await;
     let expired = expired.map_err(|_| ResponseError::UnknownServerError)?;
-    let expired = expired.map_err(|error| error_code::of_read(&error))?;
+    let expired = expired.map_err(|error| error_code::for_read_error(&error))?;
     Ok(expired.map(|expired| {
         let (timestamp, offset) = expired.to_wire();
         (timestamp, offset, LeaderEpoch::NONE)

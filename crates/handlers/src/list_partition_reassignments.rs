@@ -5,15 +5,19 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_metadata::api_error::error_text;
+use ottla_metadata::image::{PartitionRegistration, TopicImage};
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::PartitionIndex;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::list_partition_reassignments_response::{OngoingPartitionReassignment, OngoingTopicReassignment};
-use ottla_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName};
-use ottla_node::broker::Broker;
-use ottla_metadata::api_error::error_text;
-use ottla_metadata::image::{PartitionRegistration, TopicImage};
-use ottla_node::request::RequestContext;
+use ottla_protocol::messages::list_partition_reassignments_response::{
+    OngoingPartitionReassignment, OngoingTopicReassignment,
+};
+use ottla_protocol::messages::{
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
+};
 use ottla_security::{Operation, Resource};
 
 use super::partition_view::wire;
@@ -129,9 +133,9 @@ mod tests {
 
     use super::*;
     use crate::metadata::tests::image;
-    use ottla_node::broker::testing::{broker, fixed};
     use crate::testing::call;
     use ottla_metadata::record::PartitionChangeRecord;
+    use ottla_node::broker::testing::{broker, fixed};
 
     #[tokio::test]
     async fn only_reassigning_partitions_are_listed() {

@@ -6,21 +6,21 @@
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
 
+use ottla_coordinator::transaction::message::Description;
+use ottla_coordinator::transaction::state::TransactionState;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::list_transactions_response::TransactionState as Listed;
 use ottla_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, ProducerId};
-use tokio::sync::Semaphore;
-use ottla_node::broker::Broker;
-use ottla_coordinator::transaction::message::Description;
-use ottla_coordinator::transaction::state::TransactionState;
 use ottla_runtime::expression;
 use ottla_runtime::expression::ExpressionError;
-use ottla_telemetry::memory_limit::shortened;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 use ottla_telemetry::log::Repeats;
+use ottla_telemetry::memory_limit::shortened;
+use tokio::sync::Semaphore;
 
 use super::{Errors, Handler, ThrottleTime};
 
@@ -64,7 +64,7 @@ impl Handler for ListTransactions {
             }
         };
         let now = broker.now();
-        let filters = Filters::of(&request);
+        let filters = Filters::from_request(&request);
         let wanted = |id: &str, found: &Description| {
             matched.as_ref().is_none_or(|matched| matched.contains(id))
                 && filters.matches(found, now)
@@ -122,7 +122,7 @@ struct Filters<'a> {
 }
 
 impl<'a> Filters<'a> {
-    fn of(request: &'a ListTransactionsRequest) -> Self {
+    fn from_request(request: &'a ListTransactionsRequest) -> Self {
         Self {
             states: request.state_filters.iter().map(|state| &**state).collect(),
             producer_ids: request.producer_id_filters.iter().map(|id| id.0).collect(),

@@ -19,28 +19,30 @@
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
 
-use ottla_protocol::{ResponseError, messages};
-use ottla_protocol::ids::{PartitionIndex, TopicId};
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla_protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
-use ottla_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
-use uuid::Uuid;
+use ottla_config::topic_name;
+use ottla_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
 use ottla_node::broker::Broker;
-use ottla_node::client_usage::{handles, is_of_ottla};
 use ottla_node::client_usage::handles::invalid_request;
 use ottla_node::client_usage::note::Note;
 use ottla_node::client_usage::refusal::Cause;
-use ottla_metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
-use ottla_config::topic_name;
+use ottla_node::client_usage::{handles, is_of_ottla};
 use ottla_node::request::RequestContext;
+use ottla_protocol::ids::{PartitionIndex, TopicId};
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_protocol::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use ottla_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
+use ottla_protocol::{ResponseError, messages};
 use ottla_security::{Operation, Resource};
+use uuid::Uuid;
 
 use self::auto_topic_creation::{auto_create, hides_created};
-use super::{authorized_operations, partition_view, Errors, Handler, ThrottleTime};
 use super::mutation_quota::QuotaLimitedController;
 use super::nodes::{Node, nodes};
 use super::outcomes::{About, NO_MESSAGE, either};
+use super::{Errors, Handler, ThrottleTime, authorized_operations, partition_view};
 
 mod auto_topic_creation;
 
@@ -90,7 +92,7 @@ impl Handler for Metadata {
         // An auto-created topic counts towards the controller mutation quota, like an explicitly created one.
         let limited = QuotaLimitedController::new(broker, context, true);
         let metadata = broker.metadata();
-        let mut requested = match RequestedTopics::of(&request, version) {
+        let mut requested = match RequestedTopics::from_request(&request, version) {
             Ok(requested) => requested,
             Err(error) => return refused(&request, version, error),
         };
@@ -155,7 +157,7 @@ impl Handler for Metadata {
             {
                 let name = topic.name.as_deref().map_or("", |name| name.as_str());
                 topic.topic_authorized_operations =
-                    authorized_operations::of(broker, context, Resource::Topic(name));
+                    authorized_operations::bit_field(broker, context, Resource::Topic(name));
             }
         }
         topics.append(&mut denied);
@@ -236,7 +238,7 @@ enum RequestedTopics<'a> {
 }
 
 impl<'a> RequestedTopics<'a> {
-    fn of(request: &'a MetadataRequest, version: i16) -> Result<Self, ResponseError> {
+    fn from_request(request: &'a MetadataRequest, version: i16) -> Result<Self, ResponseError> {
         let Some(topics) = request
             .topics
             .as_deref()

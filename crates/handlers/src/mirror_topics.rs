@@ -3,14 +3,14 @@
 //! A mirror reads its source with the broker's login there. So only a client with Alter on the cluster may make a topic a
 //! mirror or promote it, whatever it may do with the topic itself.
 
+use ottla_config::mirror_topic::{SOURCE, is_key};
+use ottla_metadata::api_error::ApiError;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
 use ottla_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest};
-use ottla_node::broker::Broker;
-use ottla_config::mirror_topic::{SOURCE, is_key};
-use ottla_metadata::api_error::ApiError;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 
 const NEEDS_ALTER: &str = "The configs ottla.mirror.* need the permission Alter on the cluster.";

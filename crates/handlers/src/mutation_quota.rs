@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use ottla_node::broker::Broker;
 use ottla_metadata::controller_client::ControllerClient;
-use ottla_partition::quota::{MutationQuota, QuotaKind};
+use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_partition::quota::{MutationQuota, QuotaKind};
 
 /// The controller, limited by the quota of one request's client.
 #[derive(Debug)]

@@ -1,10 +1,10 @@
 //! The endpoints at which the clients of a listener reach the brokers of the cluster.
 
-use ottla_protocol::ids::BrokerId;
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_metadata::image::{BrokerRegistration, MetadataImage};
 use ottla_metadata::service::MetadataService;
 use ottla_node::request::ConnectionContext;
+use ottla_protocol::ids::BrokerId;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
 
 /// A broker, as returned to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,12 +9,14 @@
 use std::mem;
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
-use ottla_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
-use ottla_node::broker::Broker;
 use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
+use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::messages::offset_commit_response::{
+    OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+};
+use ottla_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use ottla_security::{Operation, Resource};
 
 use super::group_request::{ask, before_commit, offsets_of, origin};

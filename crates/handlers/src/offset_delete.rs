@@ -3,14 +3,16 @@
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
-use ottla_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
-use uuid::Uuid;
-use ottla_node::broker::Broker;
 use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
+use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::messages::offset_delete_response::{
+    OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
+};
+use ottla_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
 use ottla_security::{Operation, Resource};
+use uuid::Uuid;
 
 use super::group_events::offsets_deleted;
 use super::group_request::ask;

@@ -8,15 +8,20 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
+use ottla_metadata::response_budget::ResponseBudget;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
-use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
-use ottla_protocol::messages::offset_fetch_response::{OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics};
+use ottla_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+};
+use ottla_protocol::messages::offset_fetch_response::{
+    OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
+    OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+};
 use ottla_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse};
-use ottla_node::broker::Broker;
-use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
-use ottla_node::request::RequestContext;
-use ottla_metadata::response_budget::ResponseBudget;
 use ottla_security::{Operation, Resource};
 
 use super::group_request::ask;

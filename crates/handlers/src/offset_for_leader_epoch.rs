@@ -10,14 +10,16 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
+use ottla_partition::topic::Topic;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
 use ottla_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
-use ottla_protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
+use ottla_protocol::messages::offset_for_leader_epoch_response::{
+    EpochEndOffset, OffsetForLeaderTopicResult,
+};
 use ottla_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
-use ottla_node::broker::Broker;
-use ottla_partition::topic::Topic;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 
 use super::outcomes::{NO_MESSAGE, by_name};

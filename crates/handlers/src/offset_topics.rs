@@ -3,13 +3,13 @@
 
 use std::collections::HashMap;
 
+use ottla_metadata::image::{MetadataImage, TopicImage};
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{PartitionIndex, TopicId};
-use uuid::Uuid;
-use ottla_node::broker::Broker;
-use ottla_metadata::image::{MetadataImage, TopicImage};
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
+use uuid::Uuid;
 
 /// Looks up the topics of one request. Each is authorized once, however often the request lists it.
 pub(super) struct OffsetTopics<'a, 'c> {

@@ -4,10 +4,10 @@
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::declared::ottla_events::{OttlaEventsRequest, OttlaEventsResponse};
 use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_events::{OttlaEventsRequest, OttlaEventsResponse};
 use ottla_security::{Operation, Resource};
 use ottla_telemetry::events::{Kind, is_of_group};
 
@@ -54,8 +54,9 @@ impl Handler for OttlaEvents {
             known
                 .get(&event.process)
                 .is_none_or(|known| event.number > *known)
-                && group
-                    .is_none_or(|id| Kind::of(event) == Kind::Rebalance && is_of_group(event, id))
+                && group.is_none_or(|id| {
+                    Kind::from_event(event) == Kind::Rebalance && is_of_group(event, id)
+                })
         });
         OttlaEventsResponse {
             error_code: 0,

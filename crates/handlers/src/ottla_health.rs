@@ -4,12 +4,12 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_health::{DiskReport, OttlaHealthRequest, OttlaHealthResponse};
-use ottla_node::broker::Broker;
-use ottla_storage::lock::lock;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
+use ottla_storage::lock::lock;
 
 use super::{Api, Errors, Handler, ThrottleTime, api, run};
 

@@ -3,11 +3,13 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::declared::ottla_lag::{MAX_OFFSETS, OttlaLagRequest, OttlaLagResponse, OttlaLagResult};
-use ottla_node::broker::Broker;
 use ottla_coordinator::group::lag::Position;
+use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_lag::{
+    MAX_OFFSETS, OttlaLagRequest, OttlaLagResponse, OttlaLagResult,
+};
 use ottla_security::{Operation, Resource};
 
 use super::{Errors, Handler, ThrottleTime};

@@ -3,10 +3,10 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::declared::ottla_mirror::{OttlaMirrorRequest, OttlaMirrorResponse};
 use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_mirror::{OttlaMirrorRequest, OttlaMirrorResponse};
 use ottla_security::{Operation, Resource};
 use ottla_telemetry::events::words::{listed, quoted};
 use ottla_telemetry::events::{Action, NewEvent};

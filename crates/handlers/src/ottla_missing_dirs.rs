@@ -3,11 +3,13 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::declared::ottla_missing_dirs::{OttlaMissingDirsRequest, OttlaMissingDirsResponse};
 use ottla_node::broker::Broker;
-use ottla_runtime::computation::run_long;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_missing_dirs::{
+    OttlaMissingDirsRequest, OttlaMissingDirsResponse,
+};
+use ottla_runtime::computation::run_long;
 use ottla_security::{Operation, Resource};
 use ottla_telemetry::events::words::{counted, listed};
 use ottla_telemetry::events::{Action, NewEvent};

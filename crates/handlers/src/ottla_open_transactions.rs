@@ -3,10 +3,12 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::declared::ottla_open_transactions::{OttlaOpenTransactionsRequest, OttlaOpenTransactionsResponse};
 use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_open_transactions::{
+    OttlaOpenTransactionsRequest, OttlaOpenTransactionsResponse,
+};
 use ottla_security::{Operation, Resource};
 
 use super::{Errors, Handler, ThrottleTime};

@@ -2,10 +2,10 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::declared::ottla_restore::{OttlaRestoreRequest, OttlaRestoreResponse};
 use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_restore::{OttlaRestoreRequest, OttlaRestoreResponse};
 use ottla_security::{Operation, Resource};
 
 use super::{Errors, Handler, ThrottleTime};

@@ -6,12 +6,12 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_status::{OttlaStatusRequest, OttlaStatusResponse};
 use ottla_protocol::declared::ottla_usage::{OttlaUsageRequest, OttlaUsageResponse};
-use ottla_node::broker::Broker;
 use ottla_runtime::computation::spawn;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 
 use super::{Api, Errors, Handler, ThrottleTime, api, run};

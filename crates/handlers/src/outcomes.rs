@@ -10,26 +10,26 @@
 use std::ops::Deref;
 use std::time::Duration;
 
-use ottla_protocol::ResponseError as E;
-use ottla_protocol::ids::TopicId;
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use uuid::Uuid;
-use ottla_node::broker::Broker;
-use ottla_node::client_usage::responsible::leads;
-use ottla_node::client_usage::error_class::{Work, classify, is_denial, is_fencing, is_redirect};
-use ottla_node::client_usage::note::{MAX_PER_REQUEST, Note};
-use ottla_node::client_usage::refusal::{Cause, Refusal};
-use ottla_node::client_usage::streaks::Retry;
-use ottla_node::client_usage::{Client, ClientUsage, handles, is_of_ottla, stable_words};
+use ottla_config::topic_name;
 use ottla_metadata::api_error::error_text;
 use ottla_metadata::image::ConfigResourceType;
 use ottla_metadata::service::MetadataService;
-use ottla_config::topic_name;
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::error_class::{Work, classify, is_denial, is_fencing, is_redirect};
+use ottla_node::client_usage::note::{MAX_PER_REQUEST, Note};
+use ottla_node::client_usage::refusal::{Cause, Refusal};
+use ottla_node::client_usage::responsible::leads;
+use ottla_node::client_usage::streaks::Retry;
+use ottla_node::client_usage::{Client, ClientUsage, handles, is_of_ottla, stable_words};
 use ottla_node::request::{ConnectionContext, RequestContext, forwarded};
+use ottla_protocol::ResponseError as E;
+use ottla_protocol::ids::TopicId;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_security::{Operation, ResourceType};
 use ottla_telemetry::ErrorTally;
 use ottla_telemetry::problem::streak::Pattern;
 use ottla_telemetry::problem::{PROBING_CLIENT_ID, named};
+use uuid::Uuid;
 
 /// What a request is about, if its response does not say so.
 #[derive(Debug, Default)]
@@ -156,7 +156,7 @@ pub(super) struct Outcomes<'a> {
 impl<'a> Outcomes<'a> {
     /// For the response to the request that the current connection has just handled.
     #[inline]
-    pub(super) fn of(
+    pub(super) fn for_request(
         broker: &'a Broker,
         context: &'a RequestContext<'_>,
         (key, api): (i16, &'static str),
@@ -275,7 +275,7 @@ impl<'a> Outcomes<'a> {
     /// The response has no error code, but tells a member that its Streams topology cannot run.
     pub(super) fn topology_status(&self, detail: &str) {
         if let (Some(client_id), Some(group)) = (self.to.client_id, &self.about.group) {
-            let refusal = Refusal::of_topology(group, detail);
+            let refusal = Refusal::for_topology(group, detail);
             (self.to.usage).add_to_streak(&self.client(client_id), &refusal);
         }
     }
@@ -315,7 +315,7 @@ impl<'a> Outcomes<'a> {
             Vec::from_iter(stable_words(self.to.client_id.unwrap_or_default())),
             connection.peer_addr.ip(),
         );
-        let activity = (Work::of(api) != Work::ClassicMembership).then_some(api);
+        let activity = (Work::from_api(api) != Work::ClassicMembership).then_some(api);
         let whole = (&self.about.group, &self.about.transactional_id);
         let whole = place.is_none().then_some(whole);
         self.to.usage.hash((client, activity, place, whole))
@@ -339,7 +339,7 @@ impl<'a> Outcomes<'a> {
             return;
         };
         let api = self.to.api;
-        let work = Work::of(self.to.api);
+        let work = Work::from_api(self.to.api);
         let is_of_whole = place.is_none() || self.concerns_whole(work, sent);
         if is_of_whole && self.error_of_whole.replace(sent) == Some(sent) {
             return;
@@ -503,7 +503,7 @@ impl<'a> Outcomes<'a> {
     /// A denial is recorded as the authorizer has decided it: the code tells neither the operation nor the resource.
     #[cold]
     fn record_denials(&self, client_id: &str) {
-        if client_id == PROBING_CLIENT_ID && self.is_own_tool(Work::of(self.to.api)) {
+        if client_id == PROBING_CLIENT_ID && self.is_own_tool(Work::from_api(self.to.api)) {
             return;
         }
         for note in &self.notes {

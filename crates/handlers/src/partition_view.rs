@@ -1,13 +1,13 @@
 //! Partitions as seen by the clients of one listener; shared by Metadata and DescribeTopicPartitions.
 
-use ottla_protocol::{ResponseError, messages};
-use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
-use ottla_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponsePartition;
-use ottla_protocol::messages::metadata_response::MetadataResponsePartition;
-use uuid::Uuid;
 use ottla_metadata::image::{MetadataImage, PartitionRegistration};
 use ottla_metadata::record::{DIRECTORY_LOST, NO_LEADER};
 use ottla_partition::manager::PartitionManager;
+use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
+use ottla_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponsePartition;
+use ottla_protocol::messages::metadata_response::MetadataResponsePartition;
+use ottla_protocol::{ResponseError, messages};
+use uuid::Uuid;
 
 use super::nodes::Node;
 

@@ -16,27 +16,29 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_protocol::{ResponseError, produce_request, produce_response};
+use ottla_coordinator::transaction::verification::{
+    AddPartition, append_refusal, is_retriable, produce_error,
+};
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::handles;
+use ottla_node::client_usage::handles::Direction;
+use ottla_node::client_usage::note::Note;
+use ottla_node::client_usage::refusal::Cause;
+use ottla_node::faults;
+use ottla_node::request::RequestContext;
+use ottla_partition::quota::QuotaKind;
+use ottla_partition::topic::Topic;
+use ottla_partition::{NotAppended, Partition, Produced};
 use ottla_protocol::ids::{Offset, PartitionIndex, Timestamp, TopicId};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use ottla_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse, TransactionalId};
 use ottla_protocol::record::{BatchHeader, validate};
+use ottla_protocol::{ResponseError, produce_request, produce_response};
+use ottla_security::{Operation, Resource};
 use ottla_storage::append::AppendInfo;
 use ottla_storage::error::AppendError;
-use ottla_node::broker::Broker;
-use ottla_node::client_usage::handles;
-use ottla_node::client_usage::handles::Direction;
-use ottla_node::client_usage::note::Note;
-use ottla_node::client_usage::refusal::Cause;
-use ottla_coordinator::transaction::verification::{AddPartition, append_refusal, is_retriable, produce_error};
-use ottla_node::faults;
-use ottla_partition::topic::Topic;
-use ottla_partition::{NotAppended, Partition, Produced};
-use ottla_partition::quota::QuotaKind;
-use ottla_node::request::RequestContext;
-use ottla_security::{Operation, Resource};
 use ottla_telemetry::topic::RejectedBatch;
 
 use super::current_leader::CurrentLeaders;
@@ -87,7 +89,8 @@ pub(super) const API: Api = Api {
             let about = About::transaction(request.transactional_id.as_deref());
             let (mut response, commits) = handle(broker, context, version, request).await;
             response.throttle_time_ms = throttle_time_ms(broker, context, acks);
-            let outcomes = |about| Outcomes::of(broker, context, (API.key, API.name), about);
+            let outcomes =
+                |about| Outcomes::for_request(broker, context, (API.key, API.name), about);
             if acks == ACKS_NONE {
                 list_errors(&response, &mut outcomes(about));
                 return match first_error(&response) {
@@ -331,7 +334,7 @@ impl TopicProduce<'_> {
         self.topic.counters.produce_requested();
         let mut responses = Vec::with_capacity(partitions.len());
         let mut written = 0;
-        let schemas = Schemas::of(self.broker);
+        let schemas = Schemas::for_broker(self.broker);
         for data in partitions {
             let index = data.index;
             let bytes = data.records.as_ref().map_or(0, Bytes::len);
@@ -418,7 +421,7 @@ impl TopicProduce<'_> {
         let first_batches = &self.broker.parts().first_batches;
         first_batches
             .check((self.named, index), batch, partition, now)
-            .map_err(|overtaking| Failure::of_overtaking(overtaking, batch, partition))?;
+            .map_err(|overtaking| Failure::from_overtaking(overtaking, batch, partition))?;
         self.broker
             .admit_producer(partition, batch.producer_id(), self.context)
             .map_err(|reached| {
@@ -504,9 +507,9 @@ impl TopicProduce<'_> {
                     && let Some(known) = partition.producer_epoch(header.producer_id())
                     && known < header.producer_epoch() =>
             {
-                Failure::of_append(&error, partition).in_new_epoch(&header)
+                Failure::from_append_error(&error, partition).in_new_epoch(&header)
             }
-            NotAppended::Log(error) => Failure::of_append(&error, partition),
+            NotAppended::Log(error) => Failure::from_append_error(&error, partition),
         }
     }
 

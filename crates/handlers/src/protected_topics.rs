@@ -6,19 +6,21 @@
 
 use std::collections::BTreeMap;
 
+use ottla_config::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use ottla_controller::decisions::RequestedConfig;
+use ottla_coordinator::internal_topic::config;
+use ottla_metadata::topic_validation::{Effective, Refusal, validate};
+use ottla_metadata::{internal_topic, schema_topic, tier_metadata};
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
 use ottla_protocol::messages::delete_topics_response::DeletableTopicResult;
-use ottla_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, TopicName};
-use ottla_node::broker::Broker;
-use ottla_coordinator::internal_topic::config;
-use ottla_controller::decisions::RequestedConfig;
-use ottla_config::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
-use ottla_metadata::topic_validation::{Effective, Refusal, validate};
-use ottla_metadata::{internal_topic, schema_topic, tier_metadata};
-use ottla_node::request::RequestContext;
+use ottla_protocol::messages::{
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, TopicName,
+};
 
 const PROTECTED: [&str; 5] = [
     OFFSETS_TOPIC,

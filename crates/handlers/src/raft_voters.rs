@@ -6,18 +6,20 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::TopicId;
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse};
-use uuid::Uuid;
-use ottla_node::broker::Broker;
 use ottla_metadata::api_error::error_text;
 use ottla_metadata::controller_client::ControllerStopped;
 use ottla_metadata::record::control::Voter;
 use ottla_metadata::service::MetadataService;
+use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::TopicId;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::{
+    AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+};
 use ottla_security::{Operation, Resource};
+use uuid::Uuid;
 
 use super::{Errors, Handler, ThrottleTime};
 

@@ -5,13 +5,15 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse};
 use ottla_node::broker::Broker;
 use ottla_node::client_usage::handles;
 use ottla_node::client_usage::note::Note;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::{
+    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+};
 
 use super::{Errors, Handler, ThrottleTime};
 

@@ -8,12 +8,14 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::declared::share_acknowledge::{PartitionData, ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareAcknowledgeTopicResponse};
-use ottla_node::broker::Broker;
-use ottla_node::request::RequestContext;
 use ottla_coordinator::share_partition::share_partition_manager::Refusal;
 use ottla_coordinator::share_partition::share_session::{FINAL_EPOCH, INITIAL_EPOCH, Member};
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::share_acknowledge::{
+    PartitionData, ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareAcknowledgeTopicResponse,
+};
 
 use super::current_leader::CurrentLeaders;
 use super::outcomes::{About, by_id};

@@ -12,29 +12,34 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::{ResponseError, api as wire, share_fetch_frame};
-use ottla_protocol::declared::share_fetch::{AcquiredRecords, PartitionData, ShareFetchRequest, ShareFetchResponse, ShareFetchableTopicResponse};
-use ottla_protocol::ids::{PartitionIndex, TopicId};
-use ottla_protocol::kafka_protocol::protocol::Request;
-use ottla_storage::read::FileRange;
-use ottla_node::broker::Broker;
-use ottla_node::client_usage::handles::{Direction, invalid_request};
-use ottla_partition::Partition;
-use ottla_partition::topic::Topic;
-use ottla_partition::quota::QuotaKind;
-use ottla_node::request::RequestContext;
-use ottla_node::request::response::Part;
 use ottla_coordinator::share_partition::delayed_share_fetch::{FetchTarget, Fetched, ShareFetch};
 use ottla_coordinator::share_partition::group_settings::ShareGroupSettings;
 use ottla_coordinator::share_partition::share_partition::{Acquire, AcquireMode};
 use ottla_coordinator::share_partition::share_partition_manager::Refusal;
-use ottla_coordinator::share_partition::share_session::{FINAL_EPOCH, INITIAL_EPOCH, Member, SessionPartition};
+use ottla_coordinator::share_partition::share_session::{
+    FINAL_EPOCH, INITIAL_EPOCH, Member, SessionPartition,
+};
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::handles::{Direction, invalid_request};
+use ottla_node::request::RequestContext;
+use ottla_node::request::response::Part;
+use ottla_partition::Partition;
+use ottla_partition::quota::QuotaKind;
+use ottla_partition::topic::Topic;
+use ottla_protocol::declared::share_fetch::{
+    AcquiredRecords, PartitionData, ShareFetchRequest, ShareFetchResponse,
+    ShareFetchableTopicResponse,
+};
+use ottla_protocol::ids::{PartitionIndex, TopicId};
+use ottla_protocol::kafka_protocol::protocol::Request;
+use ottla_protocol::{ResponseError, api as wire, share_fetch_frame};
+use ottla_storage::read::FileRange;
 
 use super::current_leader::CurrentLeaders;
 use super::fetch::max_response_bytes;
 use super::outcomes::{About, Outcomes, by_id};
-use super::{share_request, Api, Reply, ResponseFuture};
 use super::share_request::{Acknowledged, Acknowledger, refusal};
+use super::{Api, Reply, ResponseFuture, share_request};
 
 /// The entry in [`super::APIS`].
 pub(super) const API: Api = Api {
@@ -64,7 +69,7 @@ pub(super) const API: Api = Api {
             let about = About::group(request.group_id.as_deref().unwrap_or_default());
             list_errors(
                 &answer.response,
-                &mut Outcomes::of(broker, context, (API.key, API.name), about),
+                &mut Outcomes::for_request(broker, context, (API.key, API.name), about),
             );
             let lens: Vec<u32> = answer.records.iter().map(|(len, _)| *len).collect();
             let id = context.correlation_id;

@@ -6,17 +6,19 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::declared::share_group_describe::{DescribedGroup, ShareGroupDescribeRequest, ShareGroupDescribeResponse};
-use ottla_protocol::kafka_protocol::protocol::Message;
-use ottla_node::broker::Broker;
 use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
-use ottla_node::request::RequestContext;
 use ottla_metadata::response_budget::ResponseBudget;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::share_group_describe::{
+    DescribedGroup, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
+};
+use ottla_protocol::kafka_protocol::protocol::Message;
 use ottla_security::{Operation, Resource};
 
-use super::{authorized_operations, Errors, Handler, ThrottleTime};
 use super::group_request::{by_shard, serves_share_groups};
+use super::{Errors, Handler, ThrottleTime, authorized_operations};
 
 /// The error message for a group with topics that the client may not describe.
 const HIDDEN_TOPICS: &str =
@@ -85,7 +87,8 @@ impl Handler for ShareGroupDescribe {
             }
             if request.include_authorized_operations && group.error_code == 0 {
                 let resource = Resource::Group(&group.group_id);
-                group.authorized_operations = authorized_operations::of(broker, context, resource);
+                group.authorized_operations =
+                    authorized_operations::bit_field(broker, context, resource);
             }
         }
         ShareGroupDescribeResponse {

@@ -6,14 +6,16 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::declared::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-use ottla_node::broker::Broker;
-use ottla_node::client_usage::handles::invalid_request;
-use ottla_runtime::computation::spawn;
 use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
 use ottla_coordinator::share_progress;
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::handles::invalid_request;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::share_group_heartbeat::{
+    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+};
+use ottla_runtime::computation::spawn;
 use ottla_security::{Operation, Resource};
 
 use super::group_request::{ask, origin, serves_share_groups};

@@ -10,18 +10,21 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use ottla_protocol::ResponseError;
-use ottla_protocol::declared::{alter_share_group_offsets as alter, delete_share_group_offsets as delete, describe_share_group_offsets as describe};
-use ottla_protocol::ids::{Offset, PartitionIndex, TopicId};
-use ottla_node::broker::Broker;
-use ottla_runtime::computation::in_order::InOrder;
 use ottla_coordinator::group::lag::Position;
 use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
 use ottla_coordinator::group::share::DeletedOffsets;
 use ottla_coordinator::share::message::{SharePartitionKey, StateSummary};
 use ottla_coordinator::share_progress;
 use ottla_metadata::api_error::error_text;
+use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::{
+    alter_share_group_offsets as alter, delete_share_group_offsets as delete,
+    describe_share_group_offsets as describe,
+};
+use ottla_protocol::ids::{Offset, PartitionIndex, TopicId};
+use ottla_runtime::computation::in_order::InOrder;
 use ottla_security::{Operation, Resource};
 
 use super::group_events::{MovedOffset, offsets_deleted, offsets_set};

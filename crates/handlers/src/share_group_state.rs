@@ -9,12 +9,18 @@
 use std::ops::RangeInclusive;
 
 use futures_util::future::join_all;
-use ottla_protocol::ResponseError;
-use ottla_protocol::declared::{delete_share_group_state as delete, initialize_share_group_state as initialize, read_share_group_state as read, read_share_group_state_summary as summary, write_share_group_state as write};
-use ottla_node::broker::Broker;
-use ottla_coordinator::share::message::{SharePartitionKey, ShareRequest, ShareResponse, StateError, StateUpdate};
+use ottla_coordinator::share::message::{
+    SharePartitionKey, ShareRequest, ShareResponse, StateError, StateUpdate,
+};
 use ottla_coordinator::share::records::StateBatch;
+use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::{
+    delete_share_group_state as delete, initialize_share_group_state as initialize,
+    read_share_group_state as read, read_share_group_state_summary as summary,
+    write_share_group_state as write,
+};
 use ottla_security::{Operation, Resource};
 
 use super::{Errors, Handler, ThrottleTime};

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join_all};
-use ottla_protocol::ResponseError;
-use ottla_protocol::declared::share_fetch::AcknowledgementBatch;
-use ottla_protocol::ids::TopicId;
-use ottla_node::broker::Broker;
-use ottla_node::client_usage::handles::invalid_request;
-use ottla_metadata::api_error::error_text;
-use ottla_partition::topic::Topic;
-use ottla_node::request::RequestContext;
-use ottla_security::{Operation, Resource};
 use ottla_coordinator::share_partition::group_settings::ShareGroupSettings;
 use ottla_coordinator::share_partition::share_partition::{AcknowledgeType, Acknowledgement};
 use ottla_coordinator::share_partition::share_partition_manager::{Refusal, StateWrites};
 use ottla_coordinator::share_partition::share_session::{Member, SessionPartition};
+use ottla_metadata::api_error::error_text;
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::handles::invalid_request;
+use ottla_node::request::RequestContext;
+use ottla_partition::topic::Topic;
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::share_fetch::AcknowledgementBatch;
+use ottla_protocol::ids::TopicId;
+use ottla_security::{Operation, Resource};
 
 use super::group_request::serves_share_groups;
 

@@ -9,17 +9,19 @@ use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::declared::streams_group_describe::{DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, Subtopology};
-use ottla_protocol::kafka_protocol::protocol::Message;
-use ottla_node::broker::Broker;
 use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
-use ottla_node::request::RequestContext;
 use ottla_metadata::response_budget::ResponseBudget;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::streams_group_describe::{
+    DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, Subtopology,
+};
+use ottla_protocol::kafka_protocol::protocol::Message;
 use ottla_security::{Operation, Resource};
 
-use super::{authorized_operations, Errors, Handler, ThrottleTime};
 use super::group_request::{by_shard, serves_streams_protocol};
+use super::{Errors, Handler, ThrottleTime, authorized_operations};
 
 /// The error message for a group with topics that the client may not describe.
 const HIDDEN_TOPICS: &str =
@@ -83,7 +85,8 @@ impl Handler for StreamsGroupDescribe {
         for group in groups.iter_mut().filter(|group| group.error_code == 0) {
             if request.include_authorized_operations {
                 let resource = Resource::Group(&group.group_id);
-                group.authorized_operations = authorized_operations::of(broker, context, resource);
+                group.authorized_operations =
+                    authorized_operations::bit_field(broker, context, resource);
             }
             if request.include_topology_description {
                 group.topology_description_status = NOT_STORED;

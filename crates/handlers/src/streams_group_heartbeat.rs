@@ -6,16 +6,18 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use ottla_config::topic_name::{is_internal, validate};
+use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
+use ottla_coordinator::group::records::InternalTopic;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::streams_group_heartbeat::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Topology};
+use ottla_protocol::declared::streams_group_heartbeat::{
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Topology,
+};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use ottla_node::broker::Broker;
-use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
-use ottla_coordinator::group::records::InternalTopic;
-use ottla_config::topic_name::{is_internal, validate};
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 
 use super::group_membership::{note_membership, note_shutdown};

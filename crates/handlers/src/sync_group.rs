@@ -4,11 +4,11 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
-use ottla_node::broker::Broker;
-use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 
 use super::group_request::ask;

@@ -3,19 +3,15 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use ottla_protocol::api::encode_response;
-use ottla_protocol::kafka_protocol::protocol::{Decodable, Request};
 use ottla_node::broker::Broker;
-use ottla_partition::quota::Throttle;
 use ottla_node::request::thread_time::ThreadTime;
 use ottla_node::request::{ConnectionContext, RequestContext, Waited};
+use ottla_partition::quota::Throttle;
+use ottla_protocol::api::encode_response;
+use ottla_protocol::kafka_protocol::protocol::{Decodable, Request};
 
 use super::outcomes::Outcomes;
 use super::{Handler, Response};
-
-
-
-
 
 /// A connection to `local` through this listener.
 pub(super) fn connection(listener: &str, local: &str) -> ConnectionContext {

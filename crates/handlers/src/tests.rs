@@ -1,20 +1,22 @@
 //! Dispatch, and the encoding of responses in every supported version. Encoding fails if a version lacks a field that is
 //! set, which tests with a single version would not detect.
 
+use ottla_controller::testing::service;
+use ottla_metadata::controller_client::ControllerClient;
+use ottla_metadata::service::MetadataService;
+use ottla_node::broker::testing::broker;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::{alter_configs_request, *};
 use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::elect_leaders_request::TopicPartitions;
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_protocol::messages::{alter_configs_request, *};
 use uuid::Uuid;
-use ottla_node::broker::testing::broker;
-use ottla_metadata::controller_client::ControllerClient;
-use ottla_metadata::service::MetadataService;
-use ottla_controller::testing::service;
 
 use super::testing::call;
 use super::*;

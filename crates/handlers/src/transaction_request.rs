@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
-use ottla_protocol::{ResponseError, messages};
-use ottla_protocol::ids::{ProducerEpoch, ProducerId, Sequence};
-use ottla_protocol::messages::TransactionalId;
-use ottla_node::broker::Broker;
-use ottla_node::client_usage::handles::invalid_request;
 use ottla_coordinator::transaction::message::Producer;
 use ottla_coordinator::transaction::state::Partitions;
 use ottla_coordinator::transaction::verification::{AddPartition, Refused, TransactionGuard};
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::handles::invalid_request;
 use ottla_partition::Partition;
+use ottla_protocol::ids::{ProducerEpoch, ProducerId, Sequence};
+use ottla_protocol::messages::TransactionalId;
+use ottla_protocol::{ResponseError, messages};
 
 /// The reason of INVALID_REQUEST for an empty id.
 pub(super) const EMPTY_ID: &str =

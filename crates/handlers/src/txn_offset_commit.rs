@@ -10,17 +10,21 @@ use std::mem;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence};
-use ottla_protocol::messages::txn_offset_commit_response::{TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic};
-use ottla_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
-use ottla_node::broker::Broker;
-use ottla_node::client_usage::handles::invalid_request;
+use ottla_config::topic_name::OFFSETS_TOPIC;
 use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
 use ottla_coordinator::shard::TransactionalProducer;
-use ottla_coordinator::transaction::verification::{AddPartition, append_refusal, offset_commit_error};
-use ottla_config::topic_name::OFFSETS_TOPIC;
+use ottla_coordinator::transaction::verification::{
+    AddPartition, append_refusal, offset_commit_error,
+};
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::handles::invalid_request;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence};
+use ottla_protocol::messages::txn_offset_commit_response::{
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
+use ottla_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use ottla_security::{Operation, Resource};
 
 use super::group_request::{ask, before_commit, offsets_of};

@@ -7,20 +7,20 @@
 use std::io;
 use std::sync::Arc;
 
+use ottla_metadata::api_error::ApiError;
+use ottla_metadata::controller_client::{ControllerClient, Undeleted};
+use ottla_metadata::deleted_topic::ONLY;
+use ottla_metadata::image::ConfigResourceType;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
+use ottla_partition::trash::TrashedTopic;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
 use ottla_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use ottla_protocol::messages::{CreateTopicsRequest, IncrementalAlterConfigsRequest, TopicName};
-use ottla_node::broker::Broker;
 use ottla_runtime::computation::spawn;
-use ottla_metadata::api_error::ApiError;
-use ottla_metadata::controller_client::{Undeleted, ControllerClient};
-use ottla_metadata::image::ConfigResourceType;
-use ottla_metadata::deleted_topic::ONLY;
-use ottla_partition::trash::TrashedTopic;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 use ottla_telemetry::log::rfc3339;
 

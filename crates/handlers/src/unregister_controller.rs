@@ -4,11 +4,11 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_metadata::api_error::error_text;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
-use ottla_node::broker::Broker;
-use ottla_metadata::api_error::error_text;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 
 use super::{Errors, Handler, ThrottleTime};

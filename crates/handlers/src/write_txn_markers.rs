@@ -9,17 +9,19 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use ottla_coordinator::transaction::markers::Marker;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{ProducerEpoch, ProducerId};
 use ottla_protocol::messages::write_txn_markers_request::WritableTxnMarker;
-use ottla_protocol::messages::write_txn_markers_response::{WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult};
+use ottla_protocol::messages::write_txn_markers_response::{
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+};
 use ottla_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use ottla_protocol::record::EndTxnMarker;
-use tokio::time::Instant;
-use ottla_node::broker::Broker;
-use ottla_coordinator::transaction::markers::Marker;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
+use tokio::time::Instant;
 
 use super::outcomes::{NO_MESSAGE, by_name};
 use super::{Errors, Handler, ThrottleTime};

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_telemetry::problem::broker_ids::named_brokers;
 use ottla_config::topic_name::is_internal;
+use ottla_telemetry::problem::broker_ids::named_brokers;
 use ottla_telemetry::problem::{Kind, Subject};
 
 use super::{ClusterState, Finding, Standing, replica_counts};
@@ -13,7 +13,7 @@ use super::{ClusterState, Finding, Standing, replica_counts};
 const MIN_PARTITIONS: usize = 20;
 
 /// The note, unless brokers are down, topics are hidden, or partitions are being moved already.
-pub(super) fn of_imbalance(cluster: &ClusterState) -> Option<Finding> {
+pub(super) fn imbalance_finding(cluster: &ClusterState) -> Option<Finding> {
     if cluster.moving > 0
         || cluster.may_lack_topics
         || cluster.brokers.iter().any(|it| it.is_absent())

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use ottla_telemetry::problem::broker_ids::{listed, named_brokers};
 use ottla_telemetry::events::words::counted;
+use ottla_telemetry::problem::broker_ids::{listed, named_brokers};
 use ottla_telemetry::problem::{Kind, Problem, Subject, named};
 
-use super::{About, ClusterState, Finding, Harm, Severity, Standing, assess, refusals, replication, symptoms};
+use super::{
+    About, ClusterState, Finding, Harm, Severity, Standing, assess, refusals, replication, symptoms,
+};
 
 /// More findings of one kind than this are one cause.
 const OWN_LINES: usize = 3;
@@ -97,7 +99,7 @@ pub fn explain(cluster: &ClusterState) -> Vec<Cause> {
         causes.push(Cause::new(fault, consequences));
     }
     causes.extend(replication::causes(&mut findings));
-    causes.extend(of_partitions(&mut findings));
+    causes.extend(partition_cause(&mut findings));
     // Notes must not make the warnings of their kind fold.
     let class = |it: &Finding| (it.problem.kind, it.problem.severity.max(Severity::Unknown));
     while let Some(first @ (kind, _)) = findings.first().map(class) {
@@ -236,7 +238,7 @@ fn outage(cluster: &ClusterState, findings: &mut Vec<Finding>) -> Option<Cause> 
 }
 
 /// Takes the findings about partitions for which no broker has shown a reason.
-fn of_partitions(findings: &mut Vec<Finding>) -> Option<Cause> {
+fn partition_cause(findings: &mut Vec<Finding>) -> Option<Cause> {
     let is_of_partitions = |it: &mut Finding| matches!(it.about, About::Partitions { .. });
     let mut consequences: Vec<_> = findings.extract_if(.., is_of_partitions).collect();
     let mut brokers = BTreeSet::new();

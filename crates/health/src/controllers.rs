@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use ottla_config::topic_name::CLUSTER_METADATA;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use ottla_protocol::messages::describe_quorum_response::PartitionData as Log;
 use ottla_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
-use ottla_config::topic_name::CLUSTER_METADATA;
 
 /// A controller that has not caught up for longer is behind or down. It fetches twice a second.
 pub const MAX_LAG_MS: i64 = 5000;
@@ -45,7 +45,7 @@ impl Controllers {
         matches!(self, Self::Active(voters) if voters.iter().any(|it| it.id == id && !it.is_behind))
     }
 
-    /// The request for [`Self::of`].
+    /// The request for [`Self::from_quorum`].
     pub fn request() -> DescribeQuorumRequest {
         let topic = TopicData::default()
             .with_topic_name(StrBytes::from_static_str(CLUSTER_METADATA).into())
@@ -53,7 +53,7 @@ impl Controllers {
         DescribeQuorumRequest::default().with_topics(vec![topic])
     }
 
-    pub fn of(response: &DescribeQuorumResponse) -> Self {
+    pub fn from_quorum(response: &DescribeQuorumResponse) -> Self {
         let Some(log) = led_log(response) else {
             return Self::Inactive(None);
         };

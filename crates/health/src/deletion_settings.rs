@@ -57,7 +57,7 @@ impl DeletionSettings {
     }
 
     /// `described` returns the value that DescribeConfigs has for a key.
-    pub fn of(described: impl Fn(&str) -> Option<String>) -> Self {
+    pub fn from_configs(described: impl Fn(&str) -> Option<String>) -> Self {
         let values = SETTINGS.into_iter().map(|setting| {
             let set = setting.iter().filter_map(|(key, unit)| {
                 let text = described(key)?;
@@ -143,7 +143,7 @@ mod tests {
                 let mut pairs = configs.split(' ').filter_map(|it| it.split_once('='));
                 Some(pairs.find(|it| it.0 == key)?.1.to_owned())
             };
-            (id, DeletionSettings::of(value))
+            (id, DeletionSettings::from_configs(value))
         });
         let broker = |id| BrokerState {
             id,

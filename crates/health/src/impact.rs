@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use ottla_text::first_of;
-use ottla_telemetry::problem::broker_ids::listed;
 use ottla_config::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_telemetry::events::words::counted;
+use ottla_telemetry::problem::broker_ids::listed;
 use ottla_telemetry::problem::{Kind, Severity, Subject, named};
+use ottla_text::first_of;
 
 use super::state::broken_listener;
 use super::{BrokerState, ClusterState, Controllers, PartitionState, Standing, TopicState};

@@ -27,9 +27,9 @@ pub use self::state::{
 };
 use ottla_telemetry::events::words::counted;
 pub use ottla_telemetry::problem::Severity;
+use ottla_telemetry::problem::broker_ids::listed;
 use ottla_telemetry::problem::fact::Fact;
 use ottla_telemetry::problem::{Kind, Problem, Subject, outsider};
-use ottla_telemetry::problem::broker_ids::listed;
 
 mod balance;
 mod causes;
@@ -118,7 +118,7 @@ impl Harm {
         }
     }
 
-    fn of(partition: &PartitionState, topic: &TopicState) -> Option<Self> {
+    fn for_partition(partition: &PartitionState, topic: &TopicState) -> Option<Self> {
         partition.is_ill().then_some(match partition.leader {
             ..0 => Self::NoLeader,
             _ if partition.in_sync.len() < topic.min_in_sync => Self::TooFewInSync,
@@ -150,7 +150,7 @@ impl Finding {
 pub fn assess(cluster: &ClusterState) -> Vec<Finding> {
     let counts = replica_counts(&cluster.topics);
     let absences = cluster.brokers.iter().filter_map(|broker| {
-        of_standing(
+        standing_finding(
             broker,
             counts.get(&broker.id).copied().unwrap_or_default(),
             cluster,
@@ -171,7 +171,11 @@ pub fn assess(cluster: &ClusterState) -> Vec<Finding> {
     findings.extend(reported(&cluster.brokers, |it| {
         !is_seen(it) && !outsider::is_note(it) && !is_repeated(it)
     }));
-    findings.extend(shared.iter().map(|(at, ids)| of_shared_address(at, ids)));
+    findings.extend(
+        shared
+            .iter()
+            .map(|(at, ids)| shared_address_finding(at, ids)),
+    );
     if cluster.are_all_cut_off() && !matches!(cluster.controllers, Controllers::Inactive(_)) {
         let problems = findings.iter_mut().map(|it| &mut it.problem);
         for problem in problems.filter(|it| it.kind == Kind::CutOff) {
@@ -179,13 +183,13 @@ pub fn assess(cluster: &ClusterState) -> Vec<Finding> {
         }
     }
     refusals::explain_absences(&mut findings);
-    of_controllers(&cluster.controllers, &mut findings);
+    add_controller_findings(&cluster.controllers, &mut findings);
     explain_outsiders(&cluster.brokers, &mut findings);
-    of_partitions(&cluster.topics, &mut findings);
+    add_partition_findings(&cluster.topics, &mut findings);
     symptoms::trace(&mut findings);
-    findings.extend(of_tier_map(cluster));
-    findings.extend(of_default_replicas(cluster));
-    findings.extend(balance::of_imbalance(cluster));
+    findings.extend(tier_map_finding(cluster));
+    findings.extend(default_replicas_finding(cluster));
+    findings.extend(balance::imbalance_finding(cluster));
     let mut add = |kind, text| findings.push(Finding::new(kind, Subject::Cluster, text));
     match cluster.moving {
         0 => {}
@@ -226,7 +230,7 @@ fn is_of_own_address(problem: &Problem) -> bool {
     problem.kind == Kind::AddressUnreachable && problem.subject == Subject::Node
 }
 
-fn of_standing(
+fn standing_finding(
     broker: &BrokerState,
     [replicas, leaders]: [usize; 2],
     cluster: &ClusterState,
@@ -419,7 +423,7 @@ fn shared_addresses(brokers: &[BrokerState]) -> BTreeMap<&str, Vec<String>> {
     by_address
 }
 
-fn of_shared_address(address: &str, ids: &[String]) -> Finding {
+fn shared_address_finding(address: &str, ids: &[String]) -> Finding {
     let text = format!(
         "brokers {} advertise the same address {address}; give each its own advertised.listeners",
         ids.join(", ")
@@ -427,7 +431,7 @@ fn of_shared_address(address: &str, ids: &[String]) -> Finding {
     Finding::new(Kind::AddressShared, Subject::Cluster, text)
 }
 
-fn of_controllers(controllers: &Controllers, findings: &mut Vec<Finding>) {
+fn add_controller_findings(controllers: &Controllers, findings: &mut Vec<Finding>) {
     match controllers {
         Controllers::Unchecked => {}
         Controllers::Inactive(reason) => {
@@ -467,12 +471,12 @@ fn explain_outsiders(brokers: &[BrokerState], findings: &mut [Finding]) {
     }
 }
 
-fn of_partitions(topics: &[TopicState], findings: &mut Vec<Finding>) {
+fn add_partition_findings(topics: &[TopicState], findings: &mut Vec<Finding>) {
     for harm in Harm::ALL {
         for topic in topics {
             let harmed = topic.partitions.iter();
             let harmed: Vec<_> = harmed
-                .filter(|it| Harm::of(it, topic) == Some(harm))
+                .filter(|it| Harm::for_partition(it, topic) == Some(harm))
                 .collect();
             if harmed.is_empty() {
                 continue;
@@ -501,7 +505,7 @@ fn of_partitions(topics: &[TopicState], findings: &mut Vec<Finding>) {
 }
 
 /// Tiered topics must not depend on fewer disks than they have replicas.
-fn of_tier_map(cluster: &ClusterState) -> Option<Finding> {
+fn tier_map_finding(cluster: &ClusterState) -> Option<Finding> {
     let (fewest, better) = cluster.better_than_tier_map()?;
     let tiered = &better.into_iter().find(|topic| topic.is_tiered)?.name;
     let text = format!(
@@ -516,14 +520,14 @@ fn of_tier_map(cluster: &ClusterState) -> Option<Finding> {
 }
 
 /// Topics from the time when the cluster was smaller keep their replicas. No topic can have more than there are brokers.
-fn of_default_replicas(cluster: &ClusterState) -> Option<Finding> {
+fn default_replicas_finding(cluster: &ClusterState) -> Option<Finding> {
     let brokers = cluster.brokers.iter();
     let usable = brokers.filter(|broker| broker.standing != Standing::Cordoned);
     let usable = usable.count();
     // The brokers add the replicas of the map themselves.
     let topics = cluster.topics.iter().filter(|topic| topic.name != TIER_MAP);
     let few = topics.filter_map(|topic| {
-        let wanted = cluster.default_replicas.of(&topic.name).min(usable);
+        let wanted = cluster.default_replicas.for_topic(&topic.name).min(usable);
         let fewest = topic.factors().min()?;
         (fewest < wanted).then_some((&topic.name, fewest, wanted))
     });
@@ -549,8 +553,6 @@ fn of_default_replicas(cluster: &ClusterState) -> Option<Finding> {
     );
     Some(Finding::new(Kind::FewReplicas, Subject::Cluster, text))
 }
-
-
 
 #[cfg(test)]
 mod tests;

@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_telemetry::problem::broker_ids::named_brokers;
 use ottla_config::listener::{Endpoint, SecurityProtocol};
 use ottla_metadata::record::{BrokerEndpoint, RegisterBrokerRecord};
+use ottla_telemetry::problem::broker_ids::named_brokers;
 use ottla_telemetry::problem::{Kind, Problem, Severity, Subject, named};
 
 /// One listener of one broker.

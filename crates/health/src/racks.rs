@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_text::first_of;
 use ottla_telemetry::problem::broker_ids::listed;
 use ottla_telemetry::problem::{Kind, Problem, Subject, named};
+use ottla_text::first_of;
 
 use super::{NAMED, TopicState};
 

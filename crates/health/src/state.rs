@@ -87,7 +87,6 @@ pub(super) fn broken_listener(problem: &Problem) -> Option<&str> {
     }
 }
 
-
 /// Whether a broker takes part in the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Standing {
@@ -203,7 +202,6 @@ impl Standing {
     }
 }
 
-
 impl TopicState {
     pub(super) fn factors(&self) -> impl Iterator<Item = usize> {
         self.partitions.iter().map(|partition| partition.factor)
@@ -235,7 +233,7 @@ impl DefaultReplicas {
     }
 
     /// The number of replicas for this topic.
-    pub(crate) fn of(&self, topic: &str) -> usize {
+    pub(crate) fn for_topic(&self, topic: &str) -> usize {
         let [ordinary, offsets, transactions, shares] = self.0;
         match topic {
             OFFSETS_TOPIC => offsets,

@@ -202,8 +202,11 @@ fn a_voter_is_behind_by_the_clock_of_the_leader() {
     let topic = TopicData::default().with_partitions(vec![log]);
     let mut state = cluster(0, Vec::new());
     let response = DescribeQuorumResponse::default();
-    assert_eq!(Controllers::of(&response), Controllers::Inactive(None));
-    state.controllers = Controllers::of(&response.with_topics(vec![topic]));
+    assert_eq!(
+        Controllers::from_quorum(&response),
+        Controllers::Inactive(None)
+    );
+    state.controllers = Controllers::from_quorum(&response.with_topics(vec![topic]));
     let Controllers::Active(voters) = &state.controllers else {
         panic!("{state:?}");
     };

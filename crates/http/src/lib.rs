@@ -12,8 +12,6 @@ mod error;
 mod proxy;
 mod stream;
 
-
-
 pub use client::{Client, read_body};
 pub use error::Error;
 pub use proxy::{Proxy, ProxyProtocol};

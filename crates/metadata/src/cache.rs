@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
-use tokio::sync::watch;
 use ottla_telemetry::histogram::Histogram;
+use tokio::sync::watch;
 
 use super::image::MetadataImage;
 use super::record::control::Voter;

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use ottla_protocol::ids::TopicId;
 use ottla_config::mirror_topic;
+use ottla_protocol::ids::TopicId;
 use ottla_telemetry::events::words::{counted, listed, quoted};
 use ottla_telemetry::events::{Action, EventClient, NewEvent};
 

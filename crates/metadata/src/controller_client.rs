@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
 use ottla_protocol::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, AllocateProducerIdsRequest,
     AllocateProducerIdsResponse, AlterClientQuotasRequest, AlterClientQuotasResponse,
@@ -32,7 +33,6 @@ use ottla_protocol::messages::{
 };
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};
-use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
 
 use super::api_error::ApiError;
 use super::deleted_topic::DeletedTopic;

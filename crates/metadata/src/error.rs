@@ -4,8 +4,8 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::ids::Offset;
 use thiserror::Error;
 
-use crate::api_error::ApiError;
 use super::image::ReplayError;
+use crate::api_error::ApiError;
 
 /// Why the metadata cannot be loaded or written. The broker then does not start, or stops.
 #[derive(Debug, Error)]

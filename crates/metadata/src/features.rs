@@ -58,7 +58,7 @@ pub const CLEAR_ELR_FEATURE: &str = "ottla.clear.elr";
 pub const FORMER_VOTER_FEATURE: &str = "ottla.former.voter";
 
 /// The time between two signs of life.
-pub const PRESENCE_INTERVAL: Duration = Duration::from_millis(250);
+pub const LIVENESS_INTERVAL: Duration = Duration::from_millis(250);
 /// A process that sends nothing for this long hangs, or is cut off.
 pub const SILENCE_LIMIT: Duration = Duration::from_secs(3);
 
@@ -117,4 +117,3 @@ pub fn uncounted_replicas<'a>(
         &[]
     }
 }
-

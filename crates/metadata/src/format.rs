@@ -11,16 +11,21 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::features::{ELR_MIN_METADATA_VERSION, KRAFT_VERSION_FEATURE};
 use ottla_protocol::ids::Timestamp;
 use ottla_storage::fs::Fs;
-use crate::features::{ELR_MIN_METADATA_VERSION, KRAFT_VERSION_FEATURE};
 
-use crate::features::supported_features;
 use super::quorum::Identity;
 use super::raft_batch::Content;
 use super::record::control::ControlRecord;
-use super::record::{BeginTransactionRecord, ConfigRecord, EndTransactionRecord, FeatureLevelRecord, METADATA_VERSION_FEATURE, MetadataRecord, MetadataVersion};
-use super::snapshot::{ReadSnapshotError, SnapshotId, SnapshotReader, SnapshotWriter, WriteSnapshotError};
+use super::record::{
+    BeginTransactionRecord, ConfigRecord, EndTransactionRecord, FeatureLevelRecord,
+    METADATA_VERSION_FEATURE, MetadataRecord, MetadataVersion,
+};
+use super::snapshot::{
+    ReadSnapshotError, SnapshotId, SnapshotReader, SnapshotWriter, WriteSnapshotError,
+};
+use crate::features::supported_features;
 
 /// Directory of the metadata log.
 pub const METADATA_DIR: &str = "__cluster_metadata-0";

@@ -15,9 +15,11 @@ mod security;
 pub mod stale_elr;
 mod topics;
 
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, TopicId};
-use thiserror::Error;
 use ottla_config::BrokerConfig;
+use ottla_protocol::ids::{
+    BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, TopicId,
+};
+use thiserror::Error;
 
 use super::record::{MetadataRecord, ProducerIdsRecord};
 

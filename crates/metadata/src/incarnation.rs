@@ -3,8 +3,8 @@
 
 use uuid::Uuid;
 
-use crate::features::{PRESENCE_FEATURE, has_feature};
 use super::image::BrokerRegistration;
+use crate::features::{PRESENCE_FEATURE, has_feature};
 
 const PREFIX: &[u8] = b"ottla";
 

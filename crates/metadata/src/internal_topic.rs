@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_config::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, is_internal};
 use ottla_config::dynamic::topic_config;
+use ottla_config::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, is_internal};
 use ottla_config::{BrokerConfig, TopicConfig, schema_validation, topic_key};
 use ottla_telemetry::problem::{Kind, Problem, Subject};
 
@@ -90,11 +90,7 @@ pub fn required_configs(topic: &str) -> &'static [(&'static str, &'static str)] 
 }
 
 /// The configs that break a topic of the brokers, each with what it needs instead.
-pub fn faults(
-    topic: &str,
-    effective: &TopicConfig,
-    own: &Configs,
-) -> Vec<(&'static str, String)> {
+pub fn faults(topic: &str, effective: &TopicConfig, own: &Configs) -> Vec<(&'static str, String)> {
     let mut faults = retention_faults(topic, effective, own);
     faults.extend(write_faults(own));
     faults

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use ottla_config::{mirror_topic, schema_validation};
 
-use crate::features::supported_features;
 use super::image::{ConfigResourceType, MetadataImage};
 use super::record::{METADATA_VERSION_FEATURE, MetadataVersion as Version};
+use crate::features::supported_features;
 
 /// The topic configs that Apache Kafka 3.6 does not have, with the first level whose release is known to.
 const LATER_TOPIC_CONFIGS: [(&str, Version); 10] = [
@@ -164,8 +164,10 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
+    use crate::record::{
+        ConfigRecord, FeatureLevelRecord, MetadataRecord, TopicRecord, ZkMigrationStateRecord,
+    };
     use ottla_config::TOPIC_KEYS;
-    use crate::record::{ConfigRecord, FeatureLevelRecord, MetadataRecord, TopicRecord, ZkMigrationStateRecord};
 
     fn feature(name: &str, feature_level: i16) -> MetadataRecord {
         let name = name.to_owned();

@@ -15,7 +15,7 @@ use ottla_storage::lock::lock;
 use crate::features::SILENCE_LIMIT;
 
 /// How long a sign of life counts that the active controller has answered. The controller waits twice as long for the next.
-const PRESENCE_LEASE: Duration = Duration::from_millis(SILENCE_LIMIT.as_millis() as u64 / 2);
+const LIVENESS_LEASE: Duration = Duration::from_millis(SILENCE_LIMIT.as_millis() as u64 / 2);
 
 /// The time that a broker gets to read the metadata that it has missed. The controller lets it in again without waiting
 /// for that, and does not say how much there is to read.
@@ -73,11 +73,11 @@ impl Lease {
     }
 
     /// A controller that fences early has answered a sign of life that was sent at `sent`.
-    pub fn renew_by_presence(&self, sent: Duration, is_unfenced: bool) {
+    pub fn renew_by_liveness(&self, sent: Duration, is_unfenced: bool) {
         let until = (sent + SILENCE_LIMIT).as_millis() as u64;
         self.watched_until_ms.fetch_max(until, Ordering::Relaxed);
         if is_unfenced {
-            self.renew(sent, PRESENCE_LEASE / 2);
+            self.renew(sent, LIVENESS_LEASE / 2);
         }
     }
 
@@ -152,11 +152,11 @@ mod tests {
     #[test]
     fn it_ends_before_a_controller_that_fences_early_elects_other_leaders() {
         let (lease, seconds) = (Lease::default(), Duration::from_secs);
-        lease.renew_by_presence(seconds(100), true);
+        lease.renew_by_liveness(seconds(100), true);
         lease.renew_by_heartbeat(seconds(100), seconds(2));
         assert!(!lease.has_expired(seconds(101)));
         assert!(lease.has_expired(seconds(100) + SILENCE_LIMIT - seconds(1)));
-        lease.renew_by_presence(seconds(110), true);
+        lease.renew_by_liveness(seconds(110), true);
         lease.revoke(seconds(110));
         assert!(lease.has_expired(seconds(110)));
         // Without signs of life, the controller waits for the session.

@@ -24,10 +24,6 @@
 //! | When does a leader doubt that it still leads? | `lease.rs` |
 
 pub mod api_error;
-pub mod restore;
-pub mod expired_records;
-pub mod response_budget;
-pub mod features;
 pub mod batch_file;
 pub mod broker_epoch;
 pub mod cache;
@@ -37,6 +33,8 @@ pub mod deleted_topic;
 pub mod delta;
 pub mod dump;
 pub mod error;
+pub mod expired_records;
+pub mod features;
 pub mod format;
 pub mod group_acls;
 pub mod image;
@@ -53,9 +51,10 @@ pub mod raft_batch;
 pub mod random_id;
 pub mod record;
 pub mod replication_settings;
+pub mod response_budget;
+pub mod restore;
 pub mod schema_topic;
 pub mod service;
 pub mod snapshot;
 pub mod tier_metadata;
 pub mod topic_validation;
-

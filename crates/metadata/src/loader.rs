@@ -181,7 +181,9 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::record::{AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord, TopicRecord};
+    use crate::record::{
+        AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord, TopicRecord,
+    };
 
     fn at(offset: i64) -> MetadataProvenance {
         MetadataProvenance {

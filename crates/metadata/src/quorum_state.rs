@@ -99,7 +99,7 @@ impl QuorumState {
     }
 
     /// The content of the file in `dir`, if it is that of one of our voters.
-    pub fn of_voter(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Value>> {
+    pub fn read_for_voter(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Value>> {
         Ok(read_json(fs, dir)?.filter(|json| json["data_version"] == OF_VOTER))
     }
 

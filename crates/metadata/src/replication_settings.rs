@@ -3,7 +3,7 @@
 //! The active controller decides on replicas, but operators set these keys on the brokers, on the controllers, or on both.
 //! So each node announces its values when it registers, as the maximum levels of features that no cluster enables.
 
-use ottla_config::{key_name, BrokerConfig};
+use ottla_config::{BrokerConfig, key_name};
 
 use super::image::{BrokerRegistration, ClusterImage, MetadataImage};
 
@@ -17,8 +17,7 @@ pub const DEFAULT_FACTOR: &str = key_name!("default.replication.factor");
 pub const MIN_ISR: &str = key_name!("min.insync.replicas");
 pub const OFFSETS_FACTOR: &str = key_name!("offsets.topic.replication.factor");
 pub const TRANSACTIONS_FACTOR: &str = key_name!("transaction.state.log.replication.factor");
-pub const SHARE_STATE_FACTOR: &str =
-    key_name!("share.coordinator.state.topic.replication.factor");
+pub const SHARE_STATE_FACTOR: &str = key_name!("share.coordinator.state.topic.replication.factor");
 const KEYS: [&str; 5] = [
     DEFAULT_FACTOR,
     MIN_ISR,

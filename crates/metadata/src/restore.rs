@@ -44,11 +44,11 @@ pub struct ClusterRestore {
 
 impl ClusterRestore {
     /// The restore, if the last recovery of this cluster's quorum was part of one.
-    pub fn of(image: &MetadataImage) -> Option<Self> {
+    pub fn from_image(image: &MetadataImage) -> Option<Self> {
         Self::at(image.producer_ids.next_producer_id())
     }
 
-    /// As [`Self::of`], for a cluster with this next producer id.
+    /// As [`Self::from_image`], for a cluster with this next producer id.
     pub fn at(ProducerId(next_id): ProducerId) -> Option<Self> {
         let is_marked = next_id >= EPOCHS_SINCE * PRODUCER_IDS_PER_MS
             && next_id % PRODUCER_IDS_PER_MS == CLUSTER_RESTORE_MARK;
@@ -318,7 +318,7 @@ mod tests {
     fn the_restore_of_a_cluster_tells_restored_producers_from_later_ones() {
         let mut image = new_cluster();
         restore(&mut image, NOW);
-        assert_eq!(ClusterRestore::of(&image), None, "only a recovery");
+        assert_eq!(ClusterRestore::from_image(&image), None, "only a recovery");
         let earlier = ProducerId(state(&image).0);
         let restored_at = NOW + 5000;
         for record in records_of_cluster(&image, NODE, Timestamp(restored_at)) {
@@ -328,13 +328,13 @@ mod tests {
         for blocks in [0, 1, 5000] {
             let next = next_producer_id(&image, NODE, ProducerId(later.0 + 1000 * blocks));
             image.replay(&next).unwrap();
-            let restore = ClusterRestore::of(&image).unwrap();
+            let restore = ClusterRestore::from_image(&image).unwrap();
             assert!(restore.has_restored(ProducerId(7), Timestamp(i64::MAX)));
             assert!(restore.has_restored(earlier, Timestamp(NOW + 1000)));
             assert!(!restore.has_restored(later, Timestamp(restored_at + blocks)));
         }
         restore(&mut image, NOW + 60_000);
-        assert_eq!(ClusterRestore::of(&image), None);
+        assert_eq!(ClusterRestore::from_image(&image), None);
     }
 
     #[test]

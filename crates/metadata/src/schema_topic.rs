@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use ottla_config::{BrokerConfig, topic_key};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_schema::TOPIC;
 use ottla_schema::limits::MAX_BODY_BYTES;
-use ottla_config::{BrokerConfig, topic_key};
 
 use super::image::MetadataImage;
 

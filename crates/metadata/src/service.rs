@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use arc_swap::Guard;
-use ottla_protocol::ids::BrokerId;
 use ottla_config::BrokerConfig;
 use ottla_config::dynamic::{Layers, Overrides};
+use ottla_protocol::ids::BrokerId;
 
 use super::broker_epoch::BrokerEpoch;
 use super::cache::MetadataCache;

@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use ottla_tiering::record::TOPIC;
 use ottla_config::remote_storage::MetadataTopicSettings;
 use ottla_config::topic::{REMOTE_STORAGE_ENABLE, is_tiered};
 use ottla_config::topic_key;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_tiering::record::TOPIC;
 
 use super::image::{MetadataImage, TopicImage};
 

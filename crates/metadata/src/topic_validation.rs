@@ -137,7 +137,7 @@ mod tests {
         let config = BrokerConfig::default();
         let [current, altered] = [current, altered].map(configs);
         let [before, after] =
-            [&current, &altered].map(|it| Effective::new(it, Layers::of(&config)));
+            [&current, &altered].map(|it| Effective::new(it, Layers::from_config(&config)));
         validate(topic, Some(before), after)
     }
 
@@ -148,7 +148,7 @@ mod tests {
             validate(
                 topic,
                 None,
-                Effective::new(&configs(own), Layers::of(&config)),
+                Effective::new(&configs(own), Layers::from_config(&config)),
             )
         };
         assert_eq!(create(OFFSETS_TOPIC, COMPACT), Ok(()));

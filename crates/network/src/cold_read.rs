@@ -11,14 +11,14 @@ use std::fs::File as StdFile;
 use std::io;
 use std::sync::Arc;
 
+use ottla_runtime::computation::spawn;
+use ottla_runtime::platform;
 use ottla_storage::fs::File;
 use ottla_storage::platform::DISK_READ;
 use ottla_storage::read::FileRange;
+use ottla_telemetry::Telemetry;
 use tokio::sync::{AcquireError, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
-use ottla_runtime::computation::spawn;
-use ottla_runtime::platform;
-use ottla_telemetry::Telemetry;
 
 use crate::drop_behind::Stale;
 use crate::eviction::Eviction;
@@ -214,8 +214,8 @@ mod tests {
     use ottla_storage::fs::{Fs, OpenMode, OsFs};
 
     use super::*;
-    use ottla_runtime::clock::SystemClock;
     use ottla_config::BrokerConfig;
+    use ottla_runtime::clock::SystemClock;
 
     /// A file whose data is never cached, whether or not the file system can report that.
     struct ColdFile {

@@ -19,24 +19,23 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use ottla_handlers::Api;
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::{Client, handles};
+use ottla_node::connection_handle::{ConnectionHandle, LentSocket};
+use ottla_node::request::ConnectionContext;
+use ottla_node::request::response::{DeferredReply, Part, Reply, RequestError};
+use ottla_node::request::thread_time::ThreadTime;
+use ottla_partition::quota::{QuotaClient, QuotaKind};
 use ottla_protocol::api;
 use ottla_protocol::api::RequestPrefix;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::ApiKey;
-use tokio::time::{Instant, Sleep};
-use ottla_node::broker::Broker;
-use ottla_node::client_usage::{Client, handles};
 use ottla_runtime::computation::relay;
-use ottla_handlers::Api;
-use ottla_node::connection_handle::{ConnectionHandle, LentSocket};
-use ottla_partition::quota::{QuotaClient, QuotaKind};
-use ottla_node::request::ConnectionContext;
-use ottla_node::request::response::{DeferredReply, Part, Reply, RequestError};
-use ottla_node::request::thread_time::ThreadTime;
 use ottla_telemetry::request::FetchedBy;
 use ottla_telemetry::{ListenerMetrics, RequestTimes};
+use tokio::time::{Instant, Sleep};
 
-use crate::{NetworkResources, linger};
 use crate::drop_behind::DropBehind;
 use crate::foreign_protocol::{ForeignProtocol, HTTP_RESPONSE};
 use crate::frame_reader::{Frame, FrameError, FrameReader};
@@ -46,6 +45,7 @@ use crate::request_memory::SharedCharge;
 use crate::send::{Sender, Unreadable};
 use crate::socket_memory::SendBuffer;
 use crate::transport::Transport;
+use crate::{NetworkResources, linger};
 use authentication::OpenSession;
 use closed::Closed;
 use dispatch::Handled;
@@ -94,8 +94,8 @@ pub struct Connection {
     claims_to_be_node: AtomicBool,
     /// Its last request had the permission of a node.
     is_permitted_as_node: AtomicBool,
-    /// Its principal is that of a visitor of the console, who has logged in there.
-    is_of_visitor: bool,
+    /// Its principal is that of a console user, who has logged in there.
+    is_for_console_user: bool,
     has_own_thread: bool,
     /// No request is read before this time.
     muted_until: Option<Instant>,
@@ -176,7 +176,7 @@ impl Connection {
             flush_share: FlushShare::default(),
             claims_to_be_node: AtomicBool::new(false),
             is_permitted_as_node: AtomicBool::new(false),
-            is_of_visitor: false,
+            is_for_console_user: false,
             has_own_thread: false,
             muted_until: None,
             just_answered: None,
@@ -370,7 +370,7 @@ impl Connection {
             relay::return_to_runtime().await;
         }
         if api.key == ApiKey::ApiVersions as i16
-            && let Some(reply) = self.take_visitor(prefix, &frame.bytes)?
+            && let Some(reply) = self.take_console_user(prefix, &frame.bytes)?
         {
             return Box::pin(self.send(reply)).await.map_err(Closed::Send);
         }
@@ -548,7 +548,7 @@ impl Connection {
                 if let [Part::Bytes(bytes)] = &parts[..] {
                     return sender.send_bytes(bytes).await;
                 }
-                if parts.iter().map(Part::size).sum::<u64>() > relay::MAX_GUEST_BYTES {
+                if parts.iter().map(Part::size).sum::<u64>() > relay::MAX_INLINE_BYTES {
                     relay::return_to_runtime().await;
                 }
                 let sent = sender.send_parts(parts).await?;

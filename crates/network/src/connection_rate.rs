@@ -58,7 +58,7 @@ mod tests {
             ),
             (key, "20"),
         ]);
-        let limits = ConnectionLimits::new(&Layers::of(&config.unwrap()));
+        let limits = ConnectionLimits::new(&Layers::from_config(&config.unwrap()));
         let windows = Windows::new(11, 1);
         let (mut rates, mut now_ms) = (ConnectionRates::default(), 0);
         let in_time = (0..100_000).take_while(|_| {

@@ -9,9 +9,6 @@ use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use tokio::sync::Notify;
-use tokio::time::{Duration, Instant, timeout};
-use ottla_runtime::computation::relay::Relay;
 use ottla_config::dynamic::Layers;
 use ottla_config::{BrokerConfig, ConnectionLimits};
 use ottla_metadata::delta::MetadataDelta;
@@ -19,7 +16,10 @@ use ottla_metadata::image::{ConfigResource, MetadataImage};
 use ottla_metadata::metadata_publisher::MetadataPublisher;
 use ottla_node::connection_handle::{ConnectionHandle, Eviction};
 use ottla_partition::quota::rate::Windows;
+use ottla_runtime::computation::relay::Relay;
 use ottla_telemetry::LimitUsage;
+use tokio::sync::Notify;
+use tokio::time::{Duration, Instant, timeout};
 
 use crate::connection_rate::ConnectionRates;
 use crate::revocations::Revocations;
@@ -87,7 +87,7 @@ impl ConnectionSlots {
     /// Use the limits of `config` until dynamic configuration changes them.
     pub fn new(config: &Arc<BrokerConfig>) -> Self {
         let counts = Counts {
-            limits: ConnectionLimits::new(&Layers::of(config)),
+            limits: ConnectionLimits::new(&Layers::from_config(config)),
             ..Counts::default()
         };
         Self {
@@ -183,7 +183,7 @@ impl ConnectionSlots {
         let counts = self.lock();
         let of_listeners = counts.per_listener.iter();
         let of_listeners =
-            of_listeners.map(|(name, used)| (*used, counts.limits.of_listener(name)));
+            of_listeners.map(|(name, used)| (*used, counts.limits.for_listener(name)));
         let all = (counts.open.len(), counts.limits.max);
         let share = |(used, capacity): (usize, usize)| used as f64 / capacity.max(1) as f64;
         let (used, capacity) =
@@ -239,12 +239,12 @@ impl Counts {
         // A dual-stack listener reports IPv4 clients as IPv4-mapped addresses.
         let ip = ip.to_canonical();
         let from_ip = self.per_ip.get(&ip).copied().unwrap_or(0);
-        let limit = self.limits.of_ip(ip);
+        let limit = self.limits.for_ip(ip);
         if from_ip >= limit {
             return Err(TooManyConnections { ip, limit });
         }
         let on_listener = self.per_listener.get(listener).copied().unwrap_or(0);
-        if on_listener >= self.limits.of_listener(listener) {
+        if on_listener >= self.limits.for_listener(listener) {
             return Ok(Admission::Full(Full::Listener));
         }
         if self.open.len() >= self.limits.max {

@@ -9,9 +9,9 @@ use std::ops::Range;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use tokio::time::Instant;
 use ottla_config::free_memory;
 use ottla_storage::lock::lock;
+use tokio::time::Instant;
 
 use crate::drop_behind::Stale;
 

@@ -17,11 +17,11 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use ottla_node::connection_handle::ConnectionHandle;
 use ottla_protocol::guard;
+use ottla_runtime::computation::relay;
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, timeout_at};
-use ottla_runtime::computation::relay;
-use ottla_node::connection_handle::ConnectionHandle;
 
 use crate::NetworkLimits;
 use crate::expected_bytes::ExpectedBytes;

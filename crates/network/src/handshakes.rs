@@ -10,12 +10,12 @@ use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 
+use ottla_config::BrokerConfig;
+use ottla_node::connection_handle::{ConnectionHandle, Eviction};
+use ottla_storage::lock::lock;
+use ottla_telemetry::{LimitUsage, ListenerMetrics};
 use tokio::sync::Notify;
 use tokio::time::{Duration, Instant, timeout_at};
-use ottla_config::BrokerConfig;
-use ottla_storage::lock::lock;
-use ottla_node::connection_handle::{ConnectionHandle, Eviction};
-use ottla_telemetry::{LimitUsage, ListenerMetrics};
 
 use crate::connection_slots::Full;
 

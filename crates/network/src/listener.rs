@@ -6,30 +6,30 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::AlertDescription;
-use socket2::{Domain, Protocol, Socket, Type};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::time::Instant;
 use ottla_node::broker::Broker;
-use ottla_node::{client_usage, descriptors};
 use ottla_node::client_usage::refusal::Refusal;
-use ottla_runtime::computation::spawn;
 use ottla_node::connection_handle::ConnectionHandle;
 use ottla_node::descriptors::SpareDescriptor;
 use ottla_node::request::repeats_by_peer::RepeatsByPeer;
+use ottla_node::{client_usage, descriptors};
+use ottla_runtime::computation::spawn;
 use ottla_security::tls::{NodeClaim, PrincipalError, SslContext};
 use ottla_telemetry::ListenerMetrics;
 use ottla_telemetry::log::Repeats;
 use ottla_telemetry::problem::node_refusals::Obstacle;
 use ottla_telemetry::problem::{Kind, Problem, Severity, Subject};
+use rustls::AlertDescription;
+use socket2::{Domain, Protocol, Socket, Type};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::Instant;
 
 use crate::NetworkResources;
 use crate::connection::Connection;
 use crate::foreign_protocol::ForeignProtocol;
 use crate::handshakes::Handshake;
 use crate::node_link::NodeLink;
-use crate::transport::{Transport, handshake};
 use crate::transport::handshake::HandshakeError;
+use crate::transport::{Transport, handshake};
 
 mod waiting;
 
@@ -222,7 +222,7 @@ impl Acceptor {
             Ok(slot) => slot,
             Err(error) => {
                 self.metrics.connection_refused();
-                if let Some(suppressed) = TOO_MANY.of(peer.ip()).pass(self.broker.now()) {
+                if let Some(suppressed) = TOO_MANY.for_peer(peer.ip()).pass(self.broker.now()) {
                     ottla_runtime::info!(listener = %name, suppressed, "connection refused: {error}");
                     self.note(self.shortage(&error.to_string(), "Raise max.connections.per.ip."));
                 }
@@ -232,7 +232,7 @@ impl Acceptor {
         if let Some(delay) = self.broker.quotas().connection_opened(peer.ip()) {
             self.metrics.connection_refused();
             ottla_runtime::debug!(%peer, listener = %name, ?delay, "connection refused: connection_creation_rate exceeded");
-            note_refusal(&self.broker, peer, "", &Refusal::of_connection_rate());
+            note_refusal(&self.broker, peer, "", &Refusal::for_connection_rate());
             // Other connections may use the slot during the delay.
             drop(slot);
             let shutdown = self.broker.shutdown().clone();
@@ -306,7 +306,7 @@ impl Client {
             () = self.broker.shutdown().requested() => return,
             reason = self.handle.evicted() => {
                 self.count_refusal("connection_limit", &reason, &metrics);
-                let refusal = Refusal::of_connection("connection_limit", None, &reason);
+                let refusal = Refusal::for_connection("connection_limit", None, &reason);
                 return note_refusal(&self.broker, self.peer, "", &refusal);
             }
         };
@@ -365,12 +365,12 @@ impl Client {
 
     fn refusal_of(&self, error: &HandshakeError, ssl: &SslContext) -> Refusal<'static> {
         if matches!(error, HandshakeError::Foreign(ForeignProtocol::Proxy)) {
-            return Refusal::of_proxy_header(&self.listener);
+            return Refusal::for_proxy_header(&self.listener);
         }
         if error.may_be_host_mismatch()
             && let Some(mismatch) = ssl.host_mismatch(self.broker.config())
         {
-            return Refusal::of_host_mismatch(&self.listener, &mismatch);
+            return Refusal::for_host_mismatch(&self.listener, &mismatch);
         }
         let advice = match error.obstacle() {
             _ if matches!(error, HandshakeError::Principal(PrincipalError::NoRule(_))) => {
@@ -403,7 +403,7 @@ impl Client {
         Refusal {
             reason: format!("on listener {}, {}", self.listener, error.public_reason()),
             advice: Some(advice),
-            ..Refusal::of_connection("tls_handshake", None, error)
+            ..Refusal::for_connection("tls_handshake", None, error)
         }
     }
 
@@ -416,7 +416,7 @@ impl Client {
     ) {
         metrics.refused_clients.count(label, None);
         let (peer, listener) = (self.peer, &self.listener);
-        if let Some(suppressed) = HANDSHAKES.of(peer.ip()).pass(self.broker.now()) {
+        if let Some(suppressed) = HANDSHAKES.for_peer(peer.ip()).pass(self.broker.now()) {
             ottla_runtime::info!(%peer, %listener, %reason, suppressed, "connection closed by the broker");
         }
     }

@@ -12,10 +12,10 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
-use ottla_storage::fs::File;
-use ottla_storage::read::FileRange;
 use ottla_runtime::computation::spawn;
+use ottla_storage::fs::File;
 use ottla_storage::lock::lock;
+use ottla_storage::read::FileRange;
 
 use crate::cold_read::Loader;
 
@@ -214,9 +214,9 @@ mod tests {
     use ottla_storage::fs::{Fs, OpenMode, OsFs};
 
     use super::*;
-    use ottla_runtime::clock::SystemClock;
-    use ottla_config::BrokerConfig;
     use crate::cold_read::ColdReads;
+    use ottla_config::BrokerConfig;
+    use ottla_runtime::clock::SystemClock;
     use ottla_telemetry::Telemetry;
 
     fn file(dir: &tempfile::TempDir, name: usize, len: u64) -> Arc<dyn File> {

@@ -22,10 +22,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
-use ottla_protocol::messages::ApiKey;
-use tokio::time::Instant;
 use ottla_node::connection_handle::{ConnectionHandle, Eviction};
+use ottla_protocol::messages::ApiKey;
 use ottla_telemetry::LimitUsage;
+use tokio::time::Instant;
 
 use crate::receive_rate::{PROGRESS_BYTES, Pace};
 

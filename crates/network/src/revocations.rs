@@ -4,10 +4,10 @@
 
 use std::sync::{Arc, Mutex};
 
-use ottla_storage::lock::lock;
 use ottla_metadata::image::{DelegationTokensImage, MetadataImage, ScramImage};
 use ottla_node::connection_handle::{ConnectionHandle, Eviction};
 use ottla_security::sasl::Revocable;
+use ottla_storage::lock::lock;
 
 /// The credentials after their last change. The metadata cache gets them later, so a login may still see older ones.
 #[derive(Debug, Default)]
@@ -60,8 +60,8 @@ mod tests {
 
     #[test]
     fn a_login_that_began_before_the_change_does_not_escape_it() {
-        let [old, new] =
-            ["old", "new"].map(|it| credential::of_user(SaslMechanism::ScramSha256, "a", it));
+        let [old, new] = ["old", "new"]
+            .map(|it| credential::user_credential(SaslMechanism::ScramSha256, "a", it));
         let mut image = MetadataImage::default();
         image.replay(&new.clone().into()).unwrap();
         let revocations = Revocations::default();

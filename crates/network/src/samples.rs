@@ -17,7 +17,7 @@ pub struct NetworkSamples {
 
 impl NetworkSamples {
     /// For the listeners of a broker.
-    pub fn of_broker(network: &Arc<NetworkResources>) -> Self {
+    pub fn for_broker(network: &Arc<NetworkResources>) -> Self {
         Self {
             network: Arc::downgrade(network),
             prefix: "",
@@ -25,10 +25,10 @@ impl NetworkSamples {
     }
 
     /// For the controller listeners.
-    pub fn of_controller(network: &Arc<NetworkResources>) -> Self {
+    pub fn for_controller(network: &Arc<NetworkResources>) -> Self {
         Self {
             prefix: "controller_",
-            ..Self::of_broker(network)
+            ..Self::for_broker(network)
         }
     }
 }

@@ -11,11 +11,11 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Mutex;
 use std::time::Duration;
 
+use ottla_node::connection_handle::ConnectionHandle;
+use ottla_node::request::response::Part;
+use ottla_runtime::platform;
 use ottla_storage::read::FileRange;
 use tokio::io::Interest;
-use ottla_node::connection_handle::ConnectionHandle;
-use ottla_runtime::platform;
-use ottla_node::request::response::Part;
 
 use crate::cold_read::ColdReads;
 use crate::drop_behind::DropBehind;

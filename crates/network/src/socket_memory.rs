@@ -13,10 +13,10 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 
-use socket2::SockRef;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use ottla_config::BrokerConfig;
 use ottla_runtime::platform;
+use socket2::SockRef;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::NetworkLimits;
 

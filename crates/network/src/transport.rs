@@ -8,9 +8,9 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use ottla_security::Principal;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::TcpStream;
-use ottla_security::Principal;
 
 use tls::TlsStream;
 

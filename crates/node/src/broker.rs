@@ -6,25 +6,25 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
-use ottla_protocol::ids::Timestamp;
-use ottla_runtime::clock::Clock;
 use ottla_config::BrokerConfig;
+use ottla_controller::server::ControllerServer;
 use ottla_coordinator::group::coordinator::GroupCoordinator;
 use ottla_coordinator::group::lag::Leaders;
 use ottla_coordinator::share::coordinator::ShareCoordinator;
+use ottla_coordinator::share_partition::share_partition_manager::SharePartitionManager;
 use ottla_coordinator::transaction::coordinator::TransactionCoordinator;
 use ottla_metadata::controller_client::{ControllerClient, Requester};
-use ottla_controller::server::ControllerServer;
 use ottla_metadata::service::MetadataService;
-use ottla_replication::mirror::Mirrors;
 use ottla_partition::fetch_session::cache::FetchSessionCache;
 use ottla_partition::manager::PartitionManager;
 use ottla_partition::quota::ClientQuotas;
-use ottla_security::{Authorizer, Decision, Operation, Resource, ResourceType};
-use ottla_coordinator::share_partition::share_partition_manager::SharePartitionManager;
+use ottla_protocol::ids::Timestamp;
+use ottla_replication::mirror::Mirrors;
+use ottla_runtime::clock::Clock;
 use ottla_runtime::shutdown::Shutdown;
-use ottla_telemetry::{Telemetry, events};
+use ottla_security::{Authorizer, Decision, Operation, Resource, ResourceType};
 use ottla_telemetry::events::NewEvent;
+use ottla_telemetry::{Telemetry, events};
 
 use self::first_batches::FirstBatches;
 use self::producer_limit::ProducerLimit;
@@ -34,8 +34,6 @@ use crate::client_usage::{ClientUsage, handles};
 use crate::request::repeats_by_peer::RepeatsByPeer;
 use crate::request::{RequestContext, forwarded};
 
-#[cfg(any(test, feature = "testing"))]
-pub mod testing;
 pub mod controlled_shutdown;
 mod fenced_producers;
 pub mod first_batches;
@@ -45,6 +43,8 @@ pub mod producer_limit;
 pub(crate) mod recent_connections;
 pub mod reply_handles;
 pub mod stalled_partitions;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 
 /// The logger of authorization decisions, as in Apache Kafka.
 const AUDIT_LOG: &str = "kafka.authorizer.logger";
@@ -276,7 +276,7 @@ impl Broker {
             // Permissions on tokens and users mostly decide what a list includes.
             if !matches!(resource, Resource::DelegationToken(_) | Resource::User(_)) {
                 let is_explicit = decision.is_denied_by_acl();
-                handles::explain(Note::of_denial(operation, resource, is_explicit));
+                handles::explain(Note::for_denial(operation, resource, is_explicit));
             }
         } else {
             log_grant(context, &decision);
@@ -329,7 +329,7 @@ impl Broker {
 
     /// Logs a denial, unless the client's address had one of the same kind within the last second.
     pub fn log_denial(&self, peer: IpAddr, api: &str, decision: &Decision<'_>) {
-        let lines = DENIALS.of_cause(peer, decision.kind());
+        let lines = DENIALS.for_cause(peer, decision.kind());
         if let Some(suppressed) = lines.pass(self.now()) {
             let message = decision.audit_message(api);
             tracing::info!(target: AUDIT_LOG, suppressed, "{message}");

@@ -21,12 +21,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla_protocol::declared::ottla_usage::OttlaUsageResponse;
 use ottla_client::SOFTWARE_NAME;
+use ottla_partition::quota::QuotaKind;
+use ottla_partition::topic::Topic;
+use ottla_protocol::declared::ottla_usage::OttlaUsageResponse;
 use ottla_runtime::clock::Clock;
 use ottla_storage::lock::lock;
-use ottla_partition::topic::Topic;
-use ottla_partition::quota::QuotaKind;
 
 use self::failing::Failing;
 use self::notices::Notices;
@@ -37,7 +37,6 @@ use self::table::Table;
 use self::watched::Watched;
 use crate::request::{ConnectionContext, RequestContext};
 
-pub mod responsible;
 pub mod advice;
 pub mod error_class;
 pub mod failing;
@@ -47,6 +46,7 @@ pub mod note;
 mod notices;
 mod partition_rates;
 pub mod refusal;
+pub mod responsible;
 pub mod streaks;
 pub mod table;
 mod topic_changes;
@@ -117,7 +117,7 @@ impl Client {
         }
     }
 
-    pub fn of(context: &RequestContext<'_>) -> Self {
+    pub fn from_context(context: &RequestContext<'_>) -> Self {
         let connection = context.connection;
         let id = context.client_id.as_deref().unwrap_or_default();
         Self::new(connection.user(), id, connection.peer_addr.ip())
@@ -154,7 +154,7 @@ impl ClientUsage {
     pub fn throttled(&self, context: &RequestContext<'_>, kind: QuotaKind, time: Duration) {
         let is_of_bytes = matches!(kind, QuotaKind::Produce | QuotaKind::Fetch);
         let topic = handles::last_topic().filter(|_| is_of_bytes);
-        let (client, now) = (Client::of(context), self.clock.monotonic());
+        let (client, now) = (Client::from_context(context), self.clock.monotonic());
         let topic = topic.as_deref().unwrap_or_default();
         if time >= REQUEST_TIMEOUT {
             let reason = format!(
@@ -165,7 +165,7 @@ impl ClientUsage {
             let refusal = Refusal::new(Cause::Throttled, topic, reason);
             self.add_to_streak(&client, &refusal);
         } else if time >= SLOW {
-            let refusal = Refusal::of_quota_delay(context.api, kind.key(), time);
+            let refusal = Refusal::for_quota_delay(context.api, kind.key(), time);
             self.add_to_streak(&client, &refusal);
         }
         lock(&self.table).throttled(client, topic, kind, time, now);
@@ -185,16 +185,15 @@ impl ClientUsage {
     }
 
     /// Record how the client of a request has ended a transaction. A commit ends a streak of aborts.
-    pub fn ended_transaction(
-        &self,
-        context: &RequestContext<'_>,
-        id: &str,
-        is_committed: bool,
-    ) {
+    pub fn ended_transaction(&self, context: &RequestContext<'_>, id: &str, is_committed: bool) {
         let peer = context.connection.peer_addr;
         let retry = || self.retry((Cause::Aborted, id), peer);
         if !is_committed {
-            self.failed(Client::of(context), &Refusal::of_abort(id), &retry());
+            self.failed(
+                Client::from_context(context),
+                &Refusal::for_abort(id),
+                &retry(),
+            );
         } else if self.is_watched(context.client_id.as_deref().unwrap_or_default(), peer.ip()) {
             self.succeeded(retry().key, peer.port());
         }

@@ -8,10 +8,10 @@ use std::task::{Context, Poll};
 
 use futures_util::task::AtomicWaker;
 use nix::sys::socket;
-use tokio::time::{Duration, Instant};
-use ottla_storage::lock::lock;
-use ottla_security::sasl::Revocable;
 use ottla_runtime::shutdown::Shutdown;
+use ottla_security::sasl::Revocable;
+use ottla_storage::lock::lock;
+use tokio::time::{Duration, Instant};
 
 /// Why the broker closes a connection that is still in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

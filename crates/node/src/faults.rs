@@ -10,16 +10,16 @@
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::sync::Mutex;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{Offset, PartitionIndex};
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use ottla_runtime::computation::relay;
 use ottla_coordinator::group::message::{GroupRequest, GroupResponse};
 use ottla_coordinator::transaction::message::Producer;
 use ottla_coordinator::transaction::state::TransactionState;
-use ottla_storage::lock::lock;
 use ottla_partition::Produced;
 use ottla_partition::topic::Topic;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{Offset, PartitionIndex};
+use ottla_runtime::computation::relay;
+use ottla_storage::lock::lock;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::broker::Broker;
 use crate::request::RequestContext;

@@ -6,12 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::BrokerConfig;
+use ottla_partition::manager::PartitionManager;
+use ottla_runtime::computation::spawn;
 use ottla_storage::Journal;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
-use ottla_runtime::computation::spawn;
-use ottla_config::BrokerConfig;
-use ottla_partition::manager::PartitionManager;
 
 use self::deletion_gate::DeletionGate;
 use crate::broker::Broker;
@@ -86,7 +86,7 @@ pub fn start(broker: &Arc<Broker>) {
         move || partitions.checkpoint(),
     );
     let delay = sleep(initial_delay(broker.config(), retention_period));
-    let gate = DeletionGate::of(broker);
+    let gate = DeletionGate::for_broker(broker);
     let (retaining, runtime) = (Arc::clone(broker), Handle::current());
     scheduler::every_after(
         "retention",

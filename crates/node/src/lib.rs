@@ -18,12 +18,11 @@
 //! | Who tells the controller in which data directory a partition is? | `housekeeping/assignments_manager.rs` |
 //! | Who measures the memory of metadata and producers? | `housekeeping/state_budget.rs` |
 
-pub mod connection_handle;
-pub mod descriptors;
-pub mod user_login;
 pub mod broker;
 pub mod client_usage;
+pub mod connection_handle;
+pub mod descriptors;
 pub mod faults;
 pub mod housekeeping;
 pub mod request;
-
+pub mod user_login;

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ottla_partition::quota::{ClientQuotas, Limit, QuotaClient, QuotaKind, Throttle};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::record::Validation;
-use ottla_partition::quota::{ClientQuotas, Limit, QuotaClient, QuotaKind, Throttle};
 use ottla_security::{Principal, Subject};
 use ottla_telemetry::client_software::NamedConnection;
 use ottla_telemetry::log::Repeats;
@@ -61,7 +61,7 @@ impl ConnectionContext {
             principal: Principal::anonymous(),
             produce_validation: Validation::Records,
             software: OnceLock::new(),
-            refusals: REFUSALS.of(peer_addr.ip()),
+            refusals: REFUSALS.for_peer(peer_addr.ip()),
             share_sessions: OnceLock::new(),
             follower_answered_ms: AtomicU64::new(0),
         }

@@ -4,7 +4,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use hyper::header::{HeaderMap, HeaderValue, WWW_AUTHENTICATE};
-use ottla_security::sasl::http_login::{HttpClient, HttpLogin, HttpLoginError, Refusal, WRONG_LOGIN_DELAY};
+use ottla_security::sasl::http_login::{
+    HttpClient, HttpLogin, HttpLoginError, Refusal, WRONG_LOGIN_DELAY,
+};
 use ottla_security::sasl::oauthbearer::SigningKeys;
 use ottla_telemetry::log::Repeats;
 use ottla_telemetry::problem::{Kind, Problem, Problems, Severity, Subject};
@@ -28,7 +30,7 @@ impl UserLogin {
         keys: &SigningKeys,
     ) -> Option<Arc<Self>> {
         let sasl = Arc::clone(broker.config.sasl_listener(listener)?);
-        let login = HttpLogin::new(sasl, keys.of_listener(listener).cloned());
+        let login = HttpLogin::new(sasl, keys.for_listener(listener).cloned());
         let login = Arc::new(Self {
             login: Arc::new(login.with(keys.verifiers(listener))),
             listener: listener.to_owned(),

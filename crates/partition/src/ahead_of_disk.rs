@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ottla_metadata::features::has_majority_commits;
+use ottla_metadata::image::PartitionRegistration;
 use ottla_protocol::ids::Offset;
 use ottla_storage::Log;
 use ottla_storage::lock::order::Rank;
-use ottla_metadata::features::has_majority_commits;
-use ottla_metadata::image::PartitionRegistration;
 
 use crate::Partition;
 use crate::flushed_offset::CommitWait;
@@ -30,7 +30,7 @@ pub(super) struct AheadOfDisk {
     /// It is taken away only while the log's lock is held.
     is_permitted: AtomicBool,
     /// The end of the log when the replica last went on without its disk.
-    vouched: AtomicI64,
+    acked_before_fsync: AtomicI64,
     /// Locked after the log.
     departure: Mutex<Option<Departure>>,
 }
@@ -66,7 +66,7 @@ impl AheadOfDisk {
     }
 
     /// Whether the replica may vouch for all of `log` now.
-    pub(super) fn can_vouch(&self, log: &Log, context: &ReplicaContext) -> bool {
+    pub(super) fn can_ack_before_fsync(&self, log: &Log, context: &ReplicaContext) -> bool {
         let is_within_bounds = || {
             let mut departure = Rank::Leaf.lock(&self.departure);
             departure.take_if(|it| it.end <= log.durable_offset() || it.end > log.log_end_offset());
@@ -76,8 +76,8 @@ impl AheadOfDisk {
     }
 
     /// The replica has vouched for records that are not on its disk. Only a disk that `is_flushing` can be late with them.
-    pub(super) fn vouch(&self, log: &Log, context: &ReplicaContext, is_flushing: bool) {
-        self.vouched
+    pub(super) fn ack_before_fsync(&self, log: &Log, context: &ReplicaContext, is_flushing: bool) {
+        self.acked_before_fsync
             .store(log.log_end_offset().0, Ordering::Release);
         if !is_flushing {
             return;
@@ -131,7 +131,10 @@ impl Partition {
     /// Whether the replica has vouched for records that are still not on its disk. This does not wait for the log's lock.
     pub(super) fn was_ahead(&self) -> bool {
         !self.is_flushed(Offset(
-            self.replication.ahead.vouched.load(Ordering::Acquire),
+            self.replication
+                .ahead
+                .acked_before_fsync
+                .load(Ordering::Acquire),
         ))
     }
 }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::ids::Offset;
+use ottla_runtime::computation::spawn;
 use ottla_storage::error::ReadError;
 use ottla_storage::fs::Source;
 use ottla_storage::read::{AbortedTransaction, FileRange, LogSlice, SliceBatch};
 use ottla_tiering::reader::{Chunks, RemoteRead};
-use ottla_runtime::computation::spawn;
 
 use crate::delayed_fetch::FetchParams;
 use crate::{Isolation, Partition};

@@ -142,7 +142,7 @@ impl ConsumerPositions {
 
     /// Many applications keep the default client id of their library. Only connections that follow each other count as one
     /// consumer.
-    pub fn of(&self, client: u64) -> Seen {
+    pub fn for_client(&self, client: u64) -> Seen {
         let all = lock(&self.0);
         let mut own = Vec::from_iter(all.iter().filter(|it| it.last.client == client));
         own.sort_by_key(|it| it.last.time);
@@ -178,7 +178,7 @@ mod tests {
     #[test]
     fn a_consumer_advances_repeats_or_has_stopped() {
         let at = |fetches: &[(u64, u16, i64)], end, second| {
-            let Seen::At(position) = after(fetches).of(1) else {
+            let Seen::At(position) = after(fetches).for_client(1) else {
                 panic!("{fetches:?}");
             };
             position.fetching(end, Duration::from_secs(second)).unwrap()
@@ -193,14 +193,14 @@ mod tests {
         assert_eq!(at(&crashing, 9, 3), (Fetching::Repeating, 5));
         let pausing = [5, 9, 6, 10, 7, 11].map(|offset| (1, 1, offset));
         assert_eq!(at(&pausing, 11, 6), (Fetching::Advancing, 11));
-        assert!(matches!(after(&reading).of(2), Seen::Never));
+        assert!(matches!(after(&reading).for_client(2), Seen::Never));
     }
 
     #[test]
     fn a_restart_continues_a_client_but_concurrent_connections_do_not() {
-        let restarted = after(&[(1, 1, 9), (1, 2, 5)]).of(1);
+        let restarted = after(&[(1, 1, 9), (1, 2, 5)]).for_client(1);
         assert!(matches!(restarted, Seen::At(it) if it.last.offset == 5));
-        let shared = after(&[(1, 1, 9), (1, 2, 5), (1, 1, 10)]).of(1);
+        let shared = after(&[(1, 1, 9), (1, 2, 5), (1, 1, 10)]).for_client(1);
         assert!(matches!(shared, Seen::Unknown));
     }
 
@@ -208,7 +208,7 @@ mod tests {
     fn a_client_that_was_pushed_out_is_not_said_to_be_absent() {
         let positions = after(&Vec::from_iter((0..100).map(|client| (client, 1, 0))));
         assert_eq!(lock(&positions.0).len(), MAX_POSITIONS);
-        assert!(matches!(positions.of(0), Seen::Unknown));
-        assert!(matches!(positions.of(99), Seen::At(_)));
+        assert!(matches!(positions.for_client(0), Seen::Unknown));
+        assert!(matches!(positions.for_client(99), Seen::At(_)));
     }
 }

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use ottla_protocol::ids::{BrokerId, Offset};
-use ottla_storage::scrub::{Damage, DamageKind, Examined, gaps_at_start};
-use ottla_storage::lock::order::Rank;
 use ottla_config::topic_name::is_internal;
+use ottla_protocol::ids::{BrokerId, Offset};
+use ottla_storage::lock::order::Rank;
+use ottla_storage::scrub::{Damage, DamageKind, Examined, gaps_at_start};
 
 use crate::Partition;
 
@@ -25,7 +25,7 @@ const STEP_DOWN_TIME: Duration = Duration::from_secs(5);
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(900);
 /// Consumers wait at a gap until the pauses have grown beyond this.
-const GAP_PATIENCE: Duration = Duration::from_secs(16);
+const GAP_TIMEOUT: Duration = Duration::from_secs(16);
 
 /// Whether damage can be repaired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,7 +136,7 @@ impl DamageState {
             Outlook::Unknown | Outlook::Mending => true,
             Outlook::Waiting => {
                 it.damage.kind == DamageKind::Gap
-                    && (is_compacted || leads && it.backoff <= GAP_PATIENCE)
+                    && (is_compacted || leads && it.backoff <= GAP_TIMEOUT)
             }
             Outlook::NoCopy => false,
         });

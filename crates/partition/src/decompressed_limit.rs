@@ -9,8 +9,8 @@
 use std::sync::Mutex;
 
 use bytes::Bytes;
-use ottla_protocol::record::{BatchRules, InvalidBatch, ValidBatch, Validation};
 use ottla_config::{BrokerConfig, OttlaSettings};
+use ottla_protocol::record::{BatchRules, InvalidBatch, ValidBatch, Validation};
 use ottla_storage::lock::lock;
 
 /// Every batch may decompress to at least this size.
@@ -43,7 +43,7 @@ impl DecompressedLimit {
     }
 
     /// The same for the batches that producers send to this node.
-    pub(super) fn of_producers(config: &BrokerConfig) -> Self {
+    pub(super) fn for_producers(config: &BrokerConfig) -> Self {
         Self {
             memory: config
                 .ottla
@@ -54,13 +54,13 @@ impl DecompressedLimit {
     }
 
     /// The limit for a batch of `size` bytes sent by a producer.
-    pub fn of_sent(self, size: usize) -> usize {
+    pub fn for_sent(self, size: usize) -> usize {
         self.bytes
             .unwrap_or_else(|| size.saturating_mul(RATIO).max(BYTES))
     }
 
     /// The limit for a record, given the topic's limits for a record and for a batch. What the operator has set wins.
-    pub(super) fn of_record(self, record: usize, batch: usize) -> usize {
+    pub(super) fn for_record(self, record: usize, batch: usize) -> usize {
         match (self.memory, self.bytes, record) {
             (Some(memory), None, ANY_RECORD) => memory.max(batch),
             _ => record,
@@ -108,19 +108,19 @@ impl DecompressedLimit {
     }
 
     /// The limit for a stored batch. Unlimited by default, because Apache Kafka may have written the batch.
-    pub fn of_stored(self) -> usize {
+    pub fn for_stored(self) -> usize {
         self.bytes.unwrap_or(usize::MAX)
     }
 
     /// The limit for a stored batch of a producer. If a listener stores batches without decompressing them, the limit
     /// that they would have met there applies now.
-    pub fn of_produced(config: &BrokerConfig) -> usize {
+    pub fn for_produced(config: &BrokerConfig) -> usize {
         let limit = Self::new(&config.ottla);
         let mut listeners = config.listeners.for_clients();
         match listeners.any(|one| config.produce_validation(&one.name) == Validation::Header) {
             true => limit
-                .of_sent(usize::try_from(config.topic_defaults().max_message_bytes).unwrap_or(0)),
-            false => limit.of_stored(),
+                .for_sent(usize::try_from(config.topic_defaults().max_message_bytes).unwrap_or(0)),
+            false => limit.for_stored(),
         }
     }
 }
@@ -137,18 +137,18 @@ mod tests {
             DecompressedLimit::new(&config.unwrap().ottla)
         };
         let unset = limit(&[]);
-        assert_eq!(unset.of_sent(100), 100 * MIB);
-        assert_eq!(unset.of_sent(MIB), 100 * MIB);
-        assert_eq!(unset.of_sent(10 * MIB), 640 * MIB);
+        assert_eq!(unset.for_sent(100), 100 * MIB);
+        assert_eq!(unset.for_sent(MIB), 100 * MIB);
+        assert_eq!(unset.for_sent(10 * MIB), 640 * MIB);
         let set = limit(&[("ottla.max.decompressed.message.bytes", "2000")]);
-        assert_eq!((set.of_sent(10 * MIB), set.of_stored()), (2000, 2000));
+        assert_eq!((set.for_sent(10 * MIB), set.for_stored()), (2000, 2000));
     }
 
     #[test]
     fn batches_that_were_stored_unread_are_limited_later() {
         let limit = |key, value| {
             let config = BrokerConfig::with_overrides([(key, value)]).ok()?;
-            Some(DecompressedLimit::of_produced(&config))
+            Some(DecompressedLimit::for_produced(&config))
         };
         let key = "listener.name.plaintext.ottla.produce.validation";
         assert_eq!(limit(key, "records"), Some(usize::MAX));

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::ids::{Offset, ProducerId, Timestamp};
+use ottla_runtime::clock::Clock;
+use ottla_runtime::shutdown::Shutdown;
 use ottla_storage::error::ReadError;
 use ottla_storage::fs::Source;
 use ottla_storage::read::FileRange;
-use tokio::time::Instant;
-use ottla_runtime::clock::Clock;
-use ottla_runtime::shutdown::Shutdown;
 use ottla_telemetry::Telemetry;
+use tokio::time::Instant;
 
 use crate::waiters::Wakeup;
 use crate::{Isolation, Partition};

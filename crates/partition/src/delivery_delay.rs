@@ -16,11 +16,11 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use ottla_protocol::ids::{Offset, Timestamp};
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
 use ottla_storage::AppendedUntil;
 use ottla_storage::error::ReadError;
 use ottla_storage::fs::Source;
-use ottla_runtime::clock::Clock;
-use ottla_runtime::computation::spawn;
 use ottla_storage::lock::lock;
 
 use crate::{Partition, PartitionOffsets};

@@ -15,7 +15,7 @@ const WINDOW: Duration = Duration::from_secs(12);
 /// A disk is slow if it takes this many times as long as most others.
 const FACTOR: u32 = 10;
 /// It has to stay so for this long. Meanwhile the other disks can show that they have become slow too.
-const PATIENCE: Duration = Duration::from_secs(6);
+const TIMEOUT: Duration = Duration::from_secs(6);
 /// The times of another broker count for this long.
 const PEER_LIFETIME: Duration = Duration::from_secs(15);
 /// A disk that works again is avoided for this long. The time is four times as long after each relapse.
@@ -149,7 +149,7 @@ impl DiskHealth {
 
         let slow = limits.slow.and_then(|limit| self.slow_disk(limit));
         self.seems_slow_since = slow.map(|_| self.seems_slow_since.unwrap_or(now));
-        let has_lasted = |since: Duration| now >= since + PATIENCE;
+        let has_lasted = |since: Duration| now >= since + TIMEOUT;
         let slow = slow.filter(|_| self.seems_slow_since.is_some_and(has_lasted));
 
         if self.steps_aside || slow.is_some() {

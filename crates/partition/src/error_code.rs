@@ -4,7 +4,7 @@ use ottla_protocol::ResponseError;
 use ottla_storage::error::{AppendError, ReadError};
 
 /// The error code for a batch that the log rejected.
-pub fn of_append(error: &AppendError) -> ResponseError {
+pub fn for_append_error(error: &AppendError) -> ResponseError {
     match error {
         AppendError::BatchTooLarge { .. } => ResponseError::RecordListTooLarge,
         AppendError::ControlBatch(_) => ResponseError::InvalidRecord,
@@ -22,7 +22,7 @@ pub fn of_append(error: &AppendError) -> ResponseError {
 }
 
 /// The error code for a failed read.
-pub fn of_read(error: &ReadError) -> ResponseError {
+pub fn for_read_error(error: &ReadError) -> ResponseError {
     match error {
         ReadError::OffsetOutOfRange { .. } => ResponseError::OffsetOutOfRange,
         ReadError::Corrupt { .. } | ReadError::LaterFormat { .. } => ResponseError::CorruptMessage,

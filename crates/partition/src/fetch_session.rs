@@ -10,14 +10,14 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use ottla_config::topic_name::MAX_NAME_LEN;
+use ottla_metadata::image::acls::AclsVersion;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::FetchTopic;
 use ottla_storage::lock::lock;
 use ottla_telemetry::memory_limit::{Claimant, Reservation};
-use ottla_metadata::image::acls::AclsVersion;
-use ottla_config::topic_name::MAX_NAME_LEN;
 
 use crate::Partition;
 use crate::waiters::Wakeup;

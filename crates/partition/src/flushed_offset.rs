@@ -13,9 +13,9 @@ use std::thread;
 use std::thread::Thread;
 
 use ottla_protocol::ids::Offset;
+use ottla_storage::lock::lock;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
-use ottla_storage::lock::lock;
 
 /// Lets a request wait until everything that it needs has succeeded or failed: flushes, and the replication of its
 /// records. Cheap to clone.

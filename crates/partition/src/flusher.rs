@@ -1,36 +1,36 @@
 //! Thread pools that make partitions durable for waiting requests (group commit), and for followers before their next
 //! fetch. Each data directory has its own pool and lock, so a busy or stalled disk does not delay the others.
 //!
-//! All partitions of a data directory that wait are served by one *round*: one write to its journal. Those that arrive
-//! meanwhile form the next round, which may wait briefly for more (`gathering`). A partition that the journal does not
+//! All partitions of a data directory that wait are served by one *group commit*: one write to its journal. Those that arrive
+//! meanwhile form the next group commit, which may wait briefly for more (`linger`). A partition that the journal does not
 //! take is flushed; several of these in parallel, because concurrent syncs cost little more than a single one. If many
 //! wait for that, they share one sync. Each partition is queued at most once. The threads are started on demand, up to a
 //! limit, so that no worker of the runtime waits for these syncs.
 
 use std::collections::VecDeque;
-use std::{fmt, io, thread};
 use std::mem::take;
 use std::ops::BitOrAssign;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
+use std::{fmt, io, thread};
 
-use ottla_storage::{Journal, PartitionLog, Writeback};
 use ottla_runtime::clock::Clock;
 use ottla_runtime::computation::relay;
 use ottla_storage::lock::{lock, unpoisoned};
+use ottla_storage::{Journal, PartitionLog, Writeback};
 use ottla_telemetry::histogram::Histogram;
 use ottla_telemetry::{Collect, Name, Page};
 
 use crate::Partition;
 use crate::disk_space::DiskSpace;
 use crate::flushed_offset::CommitWait;
-use gathering::{EndedRound, Gathering};
+use linger::{EndedGroupCommit, Linger};
 use writeback::write_back;
 
-mod gathering;
-pub mod own_rounds;
+mod linger;
+pub mod own_group_commits;
 mod writeback;
 
 /// Handle to the thread pools; the threads stop when it is dropped.
@@ -57,7 +57,7 @@ impl BitOrAssign for Pools {
 struct Pool {
     queue: Mutex<Queue>,
     work: Condvar,
-    /// Notified when a round has the requests that it waits for.
+    /// Notified when a group commit has the requests that it waits for.
     gathered: Condvar,
     max_threads: usize,
     clock: Arc<dyn Clock>,
@@ -69,11 +69,11 @@ struct Pool {
 #[derive(Debug, Default)]
 struct Queue {
     jobs: VecDeque<Job>,
-    /// One for each journal that has a round queued or running.
-    rounds: Vec<NextRound>,
+    /// One for each journal that has a group commit queued or running.
+    group_commits: Vec<NextGroupCommit>,
     /// One for each journal whose partitions share a sync now, with those that wait for its end.
     shared_syncs: Vec<(Arc<Journal>, Vec<Arc<Partition>>)>,
-    gathering: Gathering,
+    linger: Linger,
     threads: usize,
     /// Number of threads that sleep, and of those that are about to look for a job.
     idle: usize,
@@ -85,7 +85,7 @@ struct Queue {
 
 #[derive(Debug)]
 enum Job {
-    Round(Arc<Journal>),
+    GroupCommit(Arc<Journal>),
     /// Flush a partition, together with the others in the queue if they are many.
     Flush(Arc<Partition>),
     /// Flush a partition that a shared sync has left out.
@@ -97,10 +97,10 @@ enum Job {
 }
 
 #[derive(Debug)]
-struct NextRound {
+struct NextGroupCommit {
     journal: Arc<Journal>,
     partitions: Vec<Arc<Partition>>,
-    /// Number of requests since the last round began.
+    /// Number of requests since the last group commit began.
     requests: usize,
     /// A thread sleeps until there are this many.
     awaited: Option<usize>,
@@ -116,7 +116,7 @@ enum Runner {
     Connection,
 }
 
-/// What follows from a round.
+/// What follows from a group commit.
 struct Outcome {
     /// The partitions that must be queued again.
     again: Vec<Arc<Partition>>,
@@ -195,7 +195,7 @@ impl Flusher {
             return;
         };
         first.requests.fetch_add(1, Ordering::Relaxed);
-        if !own_rounds::takes_request(pools) {
+        if !own_group_commits::takes_request(pools) {
             self.select(pools).for_each(Pool::wake_for_request);
         }
     }
@@ -264,13 +264,13 @@ impl Queue {
         if !journal.is_ready() {
             return self.jobs.push_back(Job::Flush(partition));
         }
-        match self.round_of(journal) {
-            Some(at) => self.rounds[at].partitions.push(partition),
+        match self.group_commit_of(journal) {
+            Some(at) => self.group_commits[at].partitions.push(partition),
             None => {
                 let journal = Arc::clone(journal);
-                self.jobs.push_front(Job::Round(Arc::clone(&journal)));
+                self.jobs.push_front(Job::GroupCommit(Arc::clone(&journal)));
                 let partitions = vec![partition];
-                self.rounds.push(NextRound {
+                self.group_commits.push(NextGroupCommit {
                     journal,
                     partitions,
                     requests: 0,
@@ -283,7 +283,7 @@ impl Queue {
     /// Whether a thread that has other work may run `job`, which is in the queue.
     fn is_short(&self, job: &Job) -> bool {
         match job {
-            Job::Round(_) | Job::FlushAlone(_) => true,
+            Job::GroupCommit(_) | Job::FlushAlone(_) => true,
             Job::Flush(it) => !it.log.journal().is_worth_shared_sync(self.jobs.len()),
             Job::Maintain(..) | Job::WriteBack(_) => false,
         }
@@ -293,31 +293,34 @@ impl Queue {
         (self.shared_syncs.iter()).position(|(of, _)| Arc::ptr_eq(of, journal))
     }
 
-    fn round_of(&self, journal: &Arc<Journal>) -> Option<usize> {
-        (self.rounds.iter()).position(|round| Arc::ptr_eq(&round.journal, journal))
+    fn group_commit_of(&self, journal: &Arc<Journal>) -> Option<usize> {
+        (self.group_commits.iter())
+            .position(|group_commit| Arc::ptr_eq(&group_commit.journal, journal))
     }
 
-    /// The next round of `journal`, for the thread that runs its current one.
-    fn next_round(&mut self, journal: &Arc<Journal>) -> &mut NextRound {
-        let at = self.round_of(journal);
-        &mut self.rounds[at.expect("invariant: a round is listed until it has ended")]
+    /// The next group commit of `journal`, for the thread that runs its current one.
+    fn next_group_commit(&mut self, journal: &Arc<Journal>) -> &mut NextGroupCommit {
+        let at = self.group_commit_of(journal);
+        &mut self.group_commits[at.expect("invariant: a round is listed until it has ended")]
     }
 
-    /// Count a request. True if it is the last one that a round waits for.
+    /// Count a request. True if it is the last one that a group commit waits for.
     fn count_request(&mut self) -> bool {
         let mut is_gathered = false;
-        for round in &mut self.rounds {
-            round.requests += 1;
-            is_gathered |= round.awaited == Some(round.requests);
+        for group_commit in &mut self.group_commits {
+            group_commit.requests += 1;
+            is_gathered |= group_commit.awaited == Some(group_commit.requests);
         }
         is_gathered
     }
 
-    /// A round has ended. Queue the next one if a partition waits for it.
-    fn end_round(&mut self, journal: Arc<Journal>) {
-        match self.round_of(&journal) {
-            Some(at) if self.rounds[at].partitions.is_empty() => drop(self.rounds.swap_remove(at)),
-            _ => self.jobs.push_back(Job::Round(journal)),
+    /// A group commit has ended. Queue the next one if a partition waits for it.
+    fn end_group_commit(&mut self, journal: Arc<Journal>) {
+        match self.group_commit_of(&journal) {
+            Some(at) if self.group_commits[at].partitions.is_empty() => {
+                drop(self.group_commits.swap_remove(at))
+            }
+            _ => self.jobs.push_back(Job::GroupCommit(journal)),
         }
     }
 
@@ -396,9 +399,9 @@ impl Pool {
         runner: Runner,
     ) -> MutexGuard<'a, Queue> {
         match job {
-            Job::Round(journal) => {
-                let mut queue = self.run_round(queue, &journal, runner);
-                queue.end_round(journal);
+            Job::GroupCommit(journal) => {
+                let mut queue = self.run_group_commit(queue, &journal, runner);
+                queue.end_group_commit(journal);
                 queue
             }
             Job::Flush(first)
@@ -435,7 +438,7 @@ impl Pool {
     }
 
     /// Serve `first`, and all partitions of its data directory that wait for a flush, with one sync. A directory has one
-    /// of these at a time, so that threads are left for the rounds.
+    /// of these at a time, so that threads are left for the group commits.
     fn run_shared_sync<'a>(
         self: &'a Arc<Self>,
         mut queue: MutexGuard<'a, Queue>,
@@ -475,14 +478,14 @@ impl Pool {
         queue
     }
 
-    /// Run the round of `journal`. A thread that has nothing else to do then sends the responses, and gathers the next one.
-    fn run_round<'a>(
+    /// Run the group commit of `journal`. A thread that has nothing else to do then sends the responses, and gathers the next one.
+    fn run_group_commit<'a>(
         self: &'a Arc<Self>,
         mut queue: MutexGuard<'a, Queue>,
         journal: &Arc<Journal>,
         runner: Runner,
     ) -> MutexGuard<'a, Queue> {
-        let next = queue.next_round(journal);
+        let next = queue.next_group_commit(journal);
         let (partitions, served) = (take(&mut next.partitions), take(&mut next.requests));
         self.wake(queue);
         let write = || self.commit(journal, partitions, Journal::commit, Job::Flush);
@@ -493,18 +496,18 @@ impl Pool {
         }
         queue.jobs.extend(outcome.jobs);
         let is_free = runner != Runner::Caller && queue.jobs.is_empty();
-        let next = queue.next_round(journal);
+        let next = queue.next_group_commit(journal);
         let is_due = !next.partitions.is_empty();
-        // Those that came while the round began were served, too.
+        // Those that came while the group commit began were served, too.
         let late = if is_due { 0 } else { take(&mut next.requests) };
-        let ended = EndedRound {
+        let ended = EndedGroupCommit {
             served: served + late,
             waiting: next.requests,
             bytes: outcome.bytes,
             took: outcome.took,
         };
         let plan = (is_free && runner == Runner::Pool)
-            .then(|| queue.gathering.plan(&ended))
+            .then(|| queue.linger.plan(&ended))
             .flatten();
         drop(queue);
         if is_free && (plan.is_some() || !is_due) {
@@ -514,14 +517,15 @@ impl Pool {
         }
         let mut queue = self.lock();
         if let Some(plan) = plan {
-            queue.next_round(journal).awaited = Some(plan.requests);
-            let is_short = |queue: &mut Queue| queue.next_round(journal).requests < plan.requests;
+            queue.next_group_commit(journal).awaited = Some(plan.requests);
+            let is_short =
+                |queue: &mut Queue| queue.next_group_commit(journal).requests < plan.requests;
             (queue, _) =
                 unpoisoned((self.gathered).wait_timeout_while(queue, plan.limit, is_short));
-            let next = queue.next_round(journal);
+            let next = queue.next_group_commit(journal);
             next.awaited = None;
             let came = next.requests - ended.waiting;
-            queue.gathering.learn(&ended, came);
+            queue.linger.learn(&ended, came);
         }
         queue
     }

@@ -13,13 +13,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ottla_config::topic_name;
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::record::BatchHeader;
 use ottla_protocol::record::batch::MAGIC_V2;
 use ottla_storage::error::AppendError;
-use ottla_storage::{Log, RemoteEnd};
 use ottla_storage::lock::order::Rank;
-use ottla_config::topic_name;
+use ottla_storage::{Log, RemoteEnd};
 use ottla_telemetry::log::Repeats;
 
 use crate::Partition;
@@ -106,9 +106,11 @@ impl Partition {
         self.flush_soon(position.end);
         self.replication
             .ahead
-            .can_vouch(&log, self.context())
+            .can_ack_before_fsync(&log, self.context())
             .then(|| {
-                self.replication.ahead.vouch(&log, self.context(), true);
+                self.replication
+                    .ahead
+                    .ack_before_fsync(&log, self.context(), true);
                 (position, Some(log.durable_offset()))
             })
     }

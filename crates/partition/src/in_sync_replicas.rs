@@ -66,7 +66,7 @@ pub enum Refusal {
 
 impl Refusal {
     /// As in `Partition.handleAlterPartitionError`.
-    pub fn of(error: ResponseError) -> Self {
+    pub fn from_error(error: ResponseError) -> Self {
         match error {
             ResponseError::OperationNotAttempted | ResponseError::IneligibleReplica => Self::Revert,
             ResponseError::FencedLeaderEpoch
@@ -178,7 +178,7 @@ mod tests {
     #[test]
     fn refusals() {
         use ResponseError as E;
-        let of = Refusal::of;
+        let of = Refusal::from_error;
         assert_eq!(of(E::IneligibleReplica), Refusal::Revert);
         assert_eq!(of(E::InvalidUpdateVersion), Refusal::AwaitMetadata);
         assert_eq!(of(E::NotController), Refusal::Retry);

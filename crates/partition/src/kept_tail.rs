@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, TopicPartition};
-use ottla_storage::{LogManager, TailKind};
 use ottla_storage::lock::lock;
+use ottla_storage::{LogManager, TailKind};
 
 /// The name of a topic, which none can have, whose configs list the partitions with such files.
 pub const LISTING: &str = "ottla:truncated";

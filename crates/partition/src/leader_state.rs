@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_metadata::image::{BrokerRegistration, ClusterImage, PartitionRegistration};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_protocol::replica_fields::FollowerProgress;
-use ottla_metadata::image::{BrokerRegistration, ClusterImage, PartitionRegistration};
 
 use self::fewer_replicas::FewerReplicas;
 use crate::in_sync_replicas::{InSyncReplicas, IsrAnswer, IsrChange, ProposalId, Refusal};
@@ -306,7 +306,7 @@ impl LeaderState {
                 }
                 Answered::Settled
             }
-            IsrAnswer::Refused(error) => match Refusal::of(error) {
+            IsrAnswer::Refused(error) => match Refusal::from_error(error) {
                 Refusal::Revert => {
                     self.isr.revert();
                     Answered::Settled

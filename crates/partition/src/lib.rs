@@ -6,7 +6,7 @@
 //!
 //! Each data directory has a pool in `flusher.rs`. One group commit writes the new batches of all its queued partitions
 //! to the journal at once. The next may linger up to 1 ms for the producers that this one has answered
-//! (`flusher/gathering.rs`). Another thread flushes the logs that have grown, so that no group commit waits behind a
+//! (`flusher/linger.rs`). Another thread flushes the logs that have grown, so that no group commit waits behind a
 //! large write. Responses that wait for a commit (Produce, transaction markers, coordinators) use `pending_commits.rs`.
 //!
 //! `delayed_fetch.rs` first reads from memory only, and uses a blocking thread if index or header data has to be read
@@ -72,16 +72,16 @@ use arc_swap::ArcSwap;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
 use ottla_protocol::record::{BatchHeader, ValidBatch};
+use ottla_runtime::computation;
 use ottla_storage::Log;
 use ottla_storage::append::{AppendInfo, AppendOrigin};
 use ottla_storage::error::{AppendError, ReadError};
 use ottla_storage::fs::Source;
+use ottla_storage::lock::order::{OrderedGuard, Rank};
 use ottla_storage::log_manager::PartitionLog;
 use ottla_storage::read::{LogReader, LogSlice};
-use ottla_storage::lock::order::{OrderedGuard, Rank};
 use ottla_telemetry::log::Repeats;
 use ottla_telemetry::topic::OwnWrites;
-use ottla_runtime::computation;
 
 use crate::consumer_positions::ConsumerPositions;
 use crate::damage::DamageState;
@@ -97,8 +97,6 @@ use crate::topic_rules::TopicRules;
 use crate::verification::{VerificationGuard, Verifications};
 use crate::waiters::Waiters;
 
-pub mod error_code;
-pub mod quota;
 mod ahead_of_disk;
 pub mod batch_fetch;
 pub(crate) mod cluster_clock;
@@ -112,6 +110,7 @@ pub mod delivery_delay;
 mod directory_history;
 pub mod disk_health;
 pub mod disk_space;
+pub mod error_code;
 pub mod fetch_session;
 pub mod flushed_offset;
 pub mod flusher;
@@ -130,6 +129,7 @@ mod mirrored;
 mod offline;
 pub mod pending_commits;
 mod producers;
+pub mod quota;
 mod read_failure;
 pub mod record_count;
 pub(crate) mod remote_log;
@@ -203,7 +203,7 @@ impl NotAppended {
             Self::NotLeader => ResponseError::NotLeaderOrFollower,
             Self::NotEnoughReplicas => ResponseError::NotEnoughReplicas,
             Self::NotAtEnd => ResponseError::InvalidRecord,
-            Self::Log(error) => error_code::of_append(error),
+            Self::Log(error) => error_code::for_append_error(error),
         }
     }
 }

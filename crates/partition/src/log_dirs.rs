@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ottla_config::BrokerConfig;
 use ottla_protocol::ids::Timestamp;
 use ottla_storage::{Journal, LogDirFailure, LogManager};
-use ottla_config::BrokerConfig;
 use ottla_telemetry::log::Repeats;
 use ottla_telemetry::{Name, Page};
 

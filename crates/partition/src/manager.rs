@@ -14,23 +14,25 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use ottla_protocol::ids::{PartitionIndex, Timestamp, TopicId, TopicPartition};
-use ottla_storage::fs::Fs;
-use ottla_storage::log_dir::LogDir;
-use ottla_storage::log_manager::LogManager;
-use ottla_tiering::Tier;
-use tokio::sync::mpsc;
-use ottla_runtime::clock::Clock;
-use ottla_config::{BrokerConfig, topic_name};
 use ottla_config::dynamic::{cordoned_log_dirs, is_cordoned, topic_config};
 use ottla_config::healing::copy_rate;
 use ottla_config::mirror_topic::Mirror;
 use ottla_config::topic::is_grace_mode;
-use ottla_storage::lock::lock;
+use ottla_config::{BrokerConfig, topic_name};
 use ottla_metadata::delta::{ChangedTopic, MetadataDelta};
-use ottla_metadata::image::{ConfigResource, ConfigResourceType, MetadataImage, PartitionRegistration, TopicImage};
+use ottla_metadata::image::{
+    ConfigResource, ConfigResourceType, MetadataImage, PartitionRegistration, TopicImage,
+};
 use ottla_metadata::metadata_publisher::MetadataPublisher;
+use ottla_protocol::ids::{PartitionIndex, Timestamp, TopicId, TopicPartition};
+use ottla_runtime::clock::Clock;
+use ottla_storage::fs::Fs;
+use ottla_storage::lock::lock;
+use ottla_storage::log_dir::LogDir;
+use ottla_storage::log_manager::LogManager;
 use ottla_telemetry::Telemetry;
+use ottla_tiering::Tier;
+use tokio::sync::mpsc;
 
 use crate::cluster_clock::ClusterClock;
 use crate::disk_health::DiskHealth;
@@ -457,7 +459,7 @@ impl PartitionManager {
         let refusal_changed = existing.is_some_and(|old| old.rules.load().refusal != rules.refusal);
         let mut slots = Vec::with_capacity(topic.partition_count());
         for (index, registration) in topic.partitions() {
-            let assignment = Assignment::of(registration, self.config.node_id());
+            let assignment = Assignment::from_registration(registration, self.config.node_id());
             let id = (&**topic.name(), index);
             let known = existing.and_then(|topic| topic.slot(index));
             self.note_eligibility(id, registration, known.map(|it| &**it), &rules);
@@ -509,8 +511,8 @@ impl PartitionManager {
             &tiering::safe_defaults(own, topic_config(&layers)),
             &self.config,
         );
-        rules.mirror = Mirror::of(own).map(Arc::new);
-        rules.schema_validation = ottla_config::schema_validation::of(own);
+        rules.mirror = Mirror::from_configs(own).map(Arc::new);
+        rules.schema_validation = ottla_config::schema_validation::topic_validation(own);
         // The source decides what expires. The retention that was copied from it may be out of date.
         if let Some(mirror) = &rules.mirror
             && self

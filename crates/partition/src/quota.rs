@@ -17,12 +17,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use ottla_runtime::clock::Clock;
 use ottla_config::QuotaSettings;
-use ottla_storage::lock::lock;
 use ottla_metadata::delta::MetadataDelta;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::metadata_publisher::MetadataPublisher;
+use ottla_runtime::clock::Clock;
+use ottla_storage::lock::lock;
 
 pub mod entity;
 mod metrics;

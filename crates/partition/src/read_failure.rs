@@ -6,8 +6,8 @@ use ottla_protocol::ids::Offset;
 use ottla_storage::error::ReadError;
 use ottla_storage::scrub::segment_in;
 
-use crate::{error_code, Partition};
 use crate::role::Role;
+use crate::{Partition, error_code};
 
 impl Partition {
     /// The error code for a fetch at `offset` that has failed. Damage and errors of the disk are reported and logged.
@@ -17,7 +17,7 @@ impl Partition {
         {
             ottla_runtime::error!(partition = %self.id, %offset, %error, suppressed, "cannot read the log for a fetch");
         }
-        error_code::of_read(error)
+        error_code::for_read_error(error)
     }
 
     /// A read at `offset` has failed. True if that may be damage, which makes the segment suspect.

@@ -4,8 +4,8 @@ use std::cell::OnceCell;
 use std::time::Duration;
 
 use ottla_protocol::ids::Offset;
-use ottla_storage::error::ReadError;
 use ottla_runtime::clock::Clock;
+use ottla_storage::error::ReadError;
 
 use super::Partition;
 

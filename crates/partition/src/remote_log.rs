@@ -10,12 +10,12 @@ use std::time::Duration;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_protocol::record::ValidBatch;
+use ottla_runtime::computation::spawn;
 use ottla_storage::fs::Source;
 use ottla_storage::{AppendOrigin, Expiry, LogSlice, ReadError, TimestampMatch};
 use ottla_tiering::reader::{ReadRequest, RemoteRead};
 use ottla_tiering::{PartitionId, Policy, Tier};
 use tokio::sync::oneshot;
-use ottla_runtime::computation::spawn;
 
 use super::delayed_fetch::{FetchParams, FetchedRecords};
 use super::{Commit, Flush, Isolation, NotAppended, Partition, Produced};
@@ -148,7 +148,7 @@ impl Partition {
             false => _ = tier.submit(Box::new(search)),
         }
         Some(match tokio::time::timeout(search_limit, found).await {
-            Ok(Ok(found)) => found.map_err(|error| error_code::of_read(&error)),
+            Ok(Ok(found)) => found.map_err(|error| error_code::for_read_error(&error)),
             _ => Err(ResponseError::RequestTimedOut),
         })
     }

@@ -8,19 +8,21 @@ use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition};
-use tokio::sync::mpsc;
-use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_config::QuotaSettings;
-use ottla_storage::lock::lock;
 use ottla_metadata::image::ClusterImage;
+use ottla_protocol::ids::{
+    BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition,
+};
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_storage::lock::lock;
 use ottla_telemetry::sample::ReplicationSample;
+use tokio::sync::mpsc;
 
 use crate::Partition;
 use crate::leader_state::IsrProposal;
+use crate::quota::ReplicationQuota;
 use crate::slow_brokers::SlowBrokers;
 use crate::throttling::ReplicationQuotas;
-use crate::quota::ReplicationQuota;
 
 type CorruptFetches = BTreeMap<(TopicId, PartitionIndex), Offset>;
 

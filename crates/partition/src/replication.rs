@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ottla_metadata::image::{ClusterImage, PartitionRegistration};
+use ottla_metadata::lease::Lease;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_protocol::replica_fields::FollowerProgress;
 use ottla_storage::Log;
 use ottla_storage::lock::order::{OrderedGuard, Rank};
-use ottla_metadata::image::{ClusterImage, PartitionRegistration};
-use ottla_metadata::lease::Lease;
 
 use crate::ahead_of_disk::AheadOfDisk;
 use crate::flushed_offset::CommitWait;
@@ -284,7 +284,10 @@ impl Partition {
         let own = OwnDisk {
             synced,
             may_be_late: synced < inputs.leader_end
-                && self.replication.ahead.can_vouch(log, self.context()),
+                && self
+                    .replication
+                    .ahead
+                    .can_ack_before_fsync(log, self.context()),
         };
         let Some(end) = leader.majority_end(inputs, own) else {
             return;
@@ -294,7 +297,7 @@ impl Partition {
             let is_flushing = self.flushed_offset.excuse(end);
             self.replication
                 .ahead
-                .vouch(log, self.context(), is_flushing);
+                .ack_before_fsync(log, self.context(), is_flushing);
         }
     }
 

@@ -9,8 +9,8 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_storage::error::{AppendError, ReadError};
 use ottla_storage::fs::Source;
-use ottla_storage::retention::{Expiry, LocalLog, RetainedLog};
 use ottla_storage::lock::order::Rank;
+use ottla_storage::retention::{Expiry, LocalLog, RetainedLog};
 
 use crate::Partition;
 

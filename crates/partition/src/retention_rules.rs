@@ -1,7 +1,7 @@
 //! The settings of a topic that say when its expired records are deleted.
 
-use ottla_config::{key_name, BrokerConfig, topic_key};
 use ottla_config::dynamic::{Layers, effective_text};
+use ottla_config::{BrokerConfig, key_name, topic_key};
 
 /// The values of `ottla.retention.mode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

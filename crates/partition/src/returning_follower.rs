@@ -79,8 +79,8 @@ mod tests {
     use ottla_protocol::ids::{LeaderEpoch, PartitionIndex};
 
     use super::*;
-    use ottla_metadata::record::ConfigRecord;
     use crate::testing::{Node, batch};
+    use ottla_metadata::record::ConfigRecord;
 
     const DAY: i64 = 86_400_000;
 

@@ -5,10 +5,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ottla_metadata::image::PartitionRegistration;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_storage::Log;
 use ottla_storage::lock::order::Rank;
-use ottla_metadata::image::PartitionRegistration;
 
 use crate::replica_context::ReplicaEvent;
 use crate::{NotAppended, Partition, Uncommitted};
@@ -36,7 +36,7 @@ pub struct Assignment {
 
 impl Assignment {
     /// The assignment of `broker` in a partition's registration.
-    pub fn of(registration: &PartitionRegistration, broker: BrokerId) -> Self {
+    pub fn from_registration(registration: &PartitionRegistration, broker: BrokerId) -> Self {
         let role = match registration.is_replica(broker) {
             true if registration.leader == broker => Role::Leader,
             true => Role::Follower,
@@ -247,7 +247,7 @@ mod tests {
         let [one, two, three] = [1, 2, 3].map(BrokerId);
         let mut partition = PartitionRegistration::new(vec![one, two], Vec::new(), vec![one]);
         let roles = |partition: &PartitionRegistration| {
-            [one, two, three].map(|broker| Assignment::of(partition, broker).role)
+            [one, two, three].map(|broker| Assignment::from_registration(partition, broker).role)
         };
         assert_eq!(
             roles(&partition),

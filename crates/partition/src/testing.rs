@@ -5,18 +5,20 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, Timestamp, TopicId};
-use ottla_protocol::record::{BatchBuilder, ValidBatch};
-use ottla_storage::fs::crash::CrashFs;
-use ottla_storage::{Fs, LogDir};
-use uuid::Uuid;
-use ottla_runtime::clock::ManualClock;
 use ottla_config::BrokerConfig;
 use ottla_metadata::delta::MetadataDelta;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::metadata_publisher::MetadataPublisher;
-use ottla_metadata::record::{MetadataRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
+use ottla_metadata::record::{
+    MetadataRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
+};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, Timestamp, TopicId};
+use ottla_protocol::record::{BatchBuilder, ValidBatch};
+use ottla_runtime::clock::ManualClock;
+use ottla_storage::fs::crash::CrashFs;
+use ottla_storage::{Fs, LogDir};
 use ottla_telemetry::Telemetry;
+use uuid::Uuid;
 
 use super::Partition;
 use super::manager::PartitionManager;

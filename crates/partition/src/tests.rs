@@ -19,7 +19,8 @@ pub(super) fn partition(fs: &Arc<dyn Fs>) -> Arc<Partition> {
         .create(&id, None, LogConfig::default(), now)
         .unwrap();
     let rules = TopicRules::new(&TopicConfig::default(), &BrokerConfig::default());
-    let flusher = Arc::new(Flusher::start(1, 1, Arc::new(ottla_runtime::clock::SystemClock)).unwrap());
+    let flusher =
+        Arc::new(Flusher::start(1, 1, Arc::new(ottla_runtime::clock::SystemClock)).unwrap());
     Partition::new(
         id,
         TopicId::METADATA,

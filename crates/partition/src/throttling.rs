@@ -4,9 +4,9 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_protocol::ids::BrokerId;
 use ottla_config::QuotaSettings;
 use ottla_config::dynamic::{Layers, dynamic_only};
+use ottla_protocol::ids::BrokerId;
 
 use crate::Partition;
 use crate::quota::ReplicationQuota;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use ottla_metadata::image::PartitionRegistration;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, PartitionIndex, TopicId};
-use tokio::sync::SetOnce;
-use ottla_metadata::image::PartitionRegistration;
 use ottla_telemetry::TopicCounters;
+use tokio::sync::SetOnce;
 
 use crate::Partition;
 use crate::role::{Assignment, AtomicAssignment, Role};

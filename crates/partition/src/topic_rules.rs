@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use ottla_config::mirror_topic::Mirror;
+use ottla_config::schema_validation::SchemaValidation;
+use ottla_config::{BrokerConfig, CompressionType, TopicConfig};
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::record::validate::{BatchRules, TimestampType, TopicCodec};
 use ottla_storage::log_config::LogConfig;
 use ottla_storage::{Log, Retention};
 use ottla_tiering::Tier;
-use ottla_config::mirror_topic::Mirror;
-use ottla_config::schema_validation::SchemaValidation;
-use ottla_config::{BrokerConfig, CompressionType, TopicConfig};
 
 use crate::decompressed_limit::{ANY_RECORD, DecompressedLimit};
+use crate::quota::ThrottledReplicas;
 use crate::remote_log::RemoteRules;
 use crate::retention_rules::RetentionRules;
-use crate::quota::ThrottledReplicas;
 
 /// Settings for a topic's batches and logs.
 #[derive(Debug, Clone)]
@@ -59,7 +59,8 @@ pub struct TopicRules {
 impl TopicRules {
     /// Compute the rules from the effective topic configuration and the broker configuration.
     pub fn new(topic: &TopicConfig, broker: &BrokerConfig) -> Self {
-        let throttled = |replicas: &[String]| ThrottledReplicas::of(broker.node_id(), replicas);
+        let throttled =
+            |replicas: &[String]| ThrottledReplicas::for_broker(broker.node_id(), replicas);
         Self {
             log: log_config(topic, broker.log.producer_id_expiration_ms.into()),
             compact: topic.cleanup_policy.compact,
@@ -77,7 +78,7 @@ impl TopicRules {
             retention: RetentionRules::new(broker),
             max_message_bytes: bytes(topic.max_message_bytes) as usize,
             max_record_bytes: bytes(topic.max_decompressed_message_bytes) as usize,
-            decompressed_limit: DecompressedLimit::of_producers(broker),
+            decompressed_limit: DecompressedLimit::for_producers(broker),
             timestamp_type: match topic.message_timestamp_type {
                 ottla_config::TimestampType::CreateTime => TimestampType::CreateTime,
                 ottla_config::TimestampType::LogAppendTime => TimestampType::LogAppendTime,
@@ -119,8 +120,8 @@ impl TopicRules {
         BatchRules {
             max_message_bytes: self.max_message_bytes,
             max_record_bytes: (self.decompressed_limit)
-                .of_record(self.max_record_bytes, self.max_message_bytes),
-            max_decompressed_bytes: self.decompressed_limit.of_sent(size),
+                .for_record(self.max_record_bytes, self.max_message_bytes),
+            max_decompressed_bytes: self.decompressed_limit.for_sent(size),
             timestamp_type: self.timestamp_type,
             timestamp_before_max_ms: self.timestamp_before_max_ms,
             timestamp_after_max_ms: self.timestamp_after_max_ms,
@@ -144,7 +145,7 @@ impl TopicRules {
         BatchRules {
             max_message_bytes,
             max_record_bytes: (self.decompressed_limit)
-                .of_record(ANY_RECORD, self.max_message_bytes)
+                .for_record(ANY_RECORD, self.max_message_bytes)
                 .max(rules.max_record_bytes),
             timestamp_type: TimestampType::CreateTime,
             timestamp_before_max_ms: i64::MAX,

@@ -5,10 +5,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use ottla_metadata::deleted_topic::{LATEST, ONLY};
 use ottla_protocol::ids::{Timestamp, TopicId};
 use ottla_storage::lock::lock;
-use ottla_metadata::deleted_topic::{LATEST, ONLY};
-
 
 /// A topic in the trash.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -18,8 +18,8 @@ use ottla_protocol::record::{BatchHeader, ValidBatch};
 use ottla_storage::Log;
 use ottla_storage::append::{AppendInfo, AppendOrigin};
 use ottla_storage::error::AppendError;
-use ottla_storage::producer_state::ProducerState;
 use ottla_storage::lock::order::{OrderedGuard, Rank};
+use ottla_storage::producer_state::ProducerState;
 
 use super::{Commit, NotAppended, Partition, Produced};
 

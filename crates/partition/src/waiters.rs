@@ -10,8 +10,8 @@
 use std::sync::atomic::{AtomicBool, Ordering, fence};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use tokio::sync::Notify;
 use ottla_storage::lock::lock;
+use tokio::sync::Notify;
 
 /// Fewer waiters than this are not worth a smaller list.
 const MIN_CAPACITY: usize = 8;

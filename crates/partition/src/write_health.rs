@@ -11,10 +11,10 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use ottla_metadata::image::{ClusterImage, PartitionRegistration};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_storage::error::AppendError;
 use ottla_storage::lock::order::Rank;
-use ottla_metadata::image::{ClusterImage, PartitionRegistration};
 
 use crate::Partition;
 use crate::leader_state::slow_followers::are_enough;

@@ -110,7 +110,7 @@ impl DeclaredApi {
 }
 
 /// The table of an API.
-pub(crate) fn of(api_key: i16) -> Option<&'static DeclaredApi> {
+pub(crate) fn api_for_key(api_key: i16) -> Option<&'static DeclaredApi> {
     ALL.iter().chain(OWN).find(|api| api.key() == api_key)
 }
 

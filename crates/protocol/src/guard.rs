@@ -111,9 +111,9 @@ pub(crate) fn check_response(
 /// The version of the header before such a request, or `None` if the API is not supported. The version of the API may be
 /// unknown.
 pub(crate) fn request_header_version(api_key: i16, api_version: i16) -> Option<i16> {
-    let flexible = match shapes::of(api_key) {
+    let flexible = match shapes::request_shape(api_key) {
         Some(shape) => shape.flexible,
-        None => declared::of(api_key)?.request.flexible_from,
+        None => declared::api_for_key(api_key)?.request.flexible_from,
     };
     Some(1 + i16::from(api_version >= flexible))
 }
@@ -128,9 +128,9 @@ pub(crate) fn check_header_tags(bytes: &[u8]) -> Result<(), GuardError> {
 /// Maximum frame size for this API, given the configured maximum (`socket.request.max.bytes`). Only requests with
 /// records or long lists may be that large; all others, and unknown APIs, have a lower limit.
 pub fn frame_max(api_key: i16, configured: usize) -> usize {
-    let is_large = match shapes::of(api_key) {
+    let is_large = match shapes::request_shape(api_key) {
         Some(shape) => shape.large,
-        None => declared::of(api_key).is_some_and(|api| api.is_large),
+        None => declared::api_for_key(api_key).is_some_and(|api| api.is_large),
     };
     match is_large {
         true => configured,
@@ -155,7 +155,7 @@ impl Format {
 }
 
 fn find(api_key: i16, version: i16) -> Option<Format> {
-    let shape = shapes::of(api_key);
+    let shape = shapes::request_shape(api_key);
     match shape.filter(|shape| shape.oldest <= version && version <= shape.newest) {
         Some(shape) => Some(Format::Shape(shape)),
         None => declared::find(api_key, version).map(|api| Format::Declared(&api.request)),

@@ -8,7 +8,6 @@
 //! and the general decoder. `fetch_frame` encodes a response in pieces around its records. `schema` has Kafka's schemas
 //! as tables, and `testing` the random numbers of all tests.
 
-pub mod group_type;
 pub mod api;
 pub mod compression;
 pub mod declared;
@@ -16,6 +15,7 @@ pub mod deletion_fields;
 pub mod fetch_frame;
 pub mod fetch_request;
 mod frame;
+pub mod group_type;
 pub mod guard;
 pub mod ids;
 mod legacy;

@@ -23,13 +23,13 @@ pub struct FollowerProgress {
 
 impl FollowerProgress {
     /// What the fields of a request say.
-    pub fn of(partition: &FetchPartition) -> Self {
+    pub fn from_partition(partition: &FetchPartition) -> Self {
         let fields = &partition.unknown_tagged_fields;
         if fields.is_empty() {
             return Self::default();
         }
         Self {
-            synced: synced_offset::of(partition),
+            synced: synced_offset::from_partition(partition),
             read_from: fields.get(&READ_FROM_TAG).and_then(decode),
         }
     }
@@ -74,7 +74,7 @@ mod tests {
             let request = FetchRequest::default().with_topics(vec![topic]);
             request.encode(&mut body, 17).unwrap();
             let received = crate::fetch_request::decode(&mut body.into(), 17).unwrap();
-            let received = FollowerProgress::of(&received.topics[0].partitions[0]);
+            let received = FollowerProgress::from_partition(&received.topics[0].partitions[0]);
             assert_eq!(received, progress);
         }
     }

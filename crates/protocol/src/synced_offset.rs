@@ -12,7 +12,7 @@ use crate::ids::Offset;
 const TAG: i32 = 20_080;
 
 /// The offset in the field, if there is one. A malformed field vouches for nothing.
-pub fn of(partition: &FetchPartition) -> Option<Offset> {
+pub fn from_partition(partition: &FetchPartition) -> Option<Offset> {
     let value = partition.unknown_tagged_fields.get(&TAG)?;
     Some(Offset(value[..].try_into().map_or(-1, i64::from_be_bytes)))
 }
@@ -43,9 +43,9 @@ mod tests {
             let request = FetchRequest::default().with_topics(vec![topic]);
             request.encode(&mut body, 17).unwrap();
             let received = crate::fetch_request::decode(&mut body.into(), 17).unwrap();
-            assert_eq!(of(&received.topics[0].partitions[0]), synced);
+            assert_eq!(from_partition(&received.topics[0].partitions[0]), synced);
         }
         let malformed = FetchPartition::default().with_unknown_tagged_field(TAG, Bytes::new());
-        assert_eq!(of(&malformed), Some(Offset(-1)));
+        assert_eq!(from_partition(&malformed), Some(Offset(-1)));
     }
 }

@@ -23,9 +23,12 @@ use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason, LinearizableReadError, RaftError};
 use openraft::impls::ProgressResponder;
-use openraft::{ChangeMembers, Config, Instant as _, Precondition, RaftMetrics, ReadPolicy, ServerState, SnapshotPolicy};
-use tokio::time::Instant;
+use openraft::{
+    ChangeMembers, Config, Instant as _, Precondition, RaftMetrics, ReadPolicy, ServerState,
+    SnapshotPolicy,
+};
 use ottla_storage::lock::lock;
+use tokio::time::Instant;
 
 use crate::formation::changes::Change;
 use crate::formation::view::{Progress, View};
@@ -171,14 +174,16 @@ impl Engine {
         let index = |id: &Option<LogId>| id.map(|id| id.index);
         let members = &metrics.membership_config;
         let mut sets = members.get_joint_config().iter().rev().cloned();
-        let seats = members.nodes().map(|(id, seat)| (*id, seat.clone()));
+        let member_records = members
+            .nodes()
+            .map(|(id, member_record)| (*id, member_record.clone()));
         let mut view = View {
             term: metrics.current_term,
             leader: None,
             is_leading: false,
             voters: sets.next().unwrap_or_default(),
             outgoing: sets.next(),
-            seats: seats.collect(),
+            member_records: member_records.collect(),
             members_index: index(members.log_id()),
             last_index: metrics.last_log_index,
             committed_index: index(&metrics.local_committed),

@@ -22,7 +22,7 @@
 //!
 //! 1. Nothing is applied or acknowledged before it is committed.
 //! 2. All voters apply the same entries in the same order.
-//! 3. An entry is appended only under the [`Mandate`] with which it was proposed.
+//! 3. An entry is appended only under the [`LeadershipToken`] with which it was proposed.
 //! 4. Votes and entries are synced before they are acknowledged, and a leader syncs an entry before it sends it.
 //! 5. A [`MemberId`] lives and dies with its Raft files. If only some of them are lost, the node does not start.
 //! 6. A Raft message is accepted only by the member and the group that it names.
@@ -63,8 +63,6 @@ mod tests;
 mod transport;
 mod voter;
 
-
-
 pub use member::{Contact, Group, MemberId, Peer};
 pub use offline::{Contents, contents};
 pub use offline::{Summary, inspect, recover};
@@ -73,7 +71,7 @@ pub use quorum::{ChangeError, NotLeader, ProposeError, Quorum, TransferError};
 pub use settings::{Elections, Settings};
 pub use state_machine::KafkaLog;
 pub use state_machine::{Founded, Origin, SnapshotWriter, StateMachine};
-pub use status::{Mandate, MemberStatus, Phase, State, Status};
+pub use status::{LeadershipToken, MemberStatus, Phase, State, Status};
 pub use store::{DIR_NAME, StoreError};
 pub use transport::{CallError, ConnectError, Lane, Transport};
 pub use voter::{StartError, start};

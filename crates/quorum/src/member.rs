@@ -90,13 +90,13 @@ impl fmt::Display for Peer {
 
 /// What the group records about a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Seat {
+pub(crate) struct MemberRecord {
     pub(crate) contact: Contact,
     /// The group is not complete before this member votes.
     pub(crate) is_founding: bool,
 }
 
-fields!(Seat {
+fields!(MemberRecord {
     contact,
     is_founding
 });

@@ -10,7 +10,7 @@ use ottla_storage::Fs;
 use ottla_storage::fs::OpenMode;
 use uuid::Uuid;
 
-use crate::member::{Contact, Group, MemberId, Seat};
+use crate::member::{Contact, Group, MemberId, MemberRecord};
 use crate::raft_types::{Entry, LogId, Payload, Vote, sole_voter};
 use crate::store::{Store, StoreError};
 
@@ -58,11 +58,12 @@ pub fn contents(fs: Arc<dyn Fs>, dir: &Path) -> Result<Option<Contents>, StoreEr
     });
     let members = store.members()?.unwrap_or_default();
     let ids: Vec<_> = members.voter_ids().collect();
-    let voters = (members.nodes()).filter(|(id, seat)| seat.is_founding || ids.contains(id));
+    let voters = (members.nodes())
+        .filter(|(id, member_record)| member_record.is_founding || ids.contains(id));
     Ok(Some(Contents {
         snapshot: snapshot.name.clone(),
         entries: entries.collect(),
-        voters: (voters.map(|(id, seat)| (*id, seat.contact.clone()))).collect(),
+        voters: (voters.map(|(id, member_record)| (*id, member_record.contact.clone()))).collect(),
     }))
 }
 
@@ -82,26 +83,26 @@ pub fn recover(fs: Arc<dyn Fs>, dir: &Path) -> Result<Summary, StoreError> {
         return Err(nothing());
     };
     let me = before.id;
-    // One seat is kept for each node, for its successor to take.
+    // One member record is kept for each node, for its successor to take.
     let mut by_node = BTreeMap::new();
-    for (id, seat) in members.nodes() {
-        by_node.insert(id.node_id, (*id, seat.contact.clone()));
+    for (id, member_record) in members.nodes() {
+        by_node.insert(id.node_id, (*id, member_record.contact.clone()));
     }
     let own = by_node.remove(&me.node_id).map(|(_, contact)| contact);
     let contacts = by_node.into_values().chain([(me, own.unwrap_or_default())]);
-    let seats = contacts.map(|(id, contact)| {
+    let member_records = contacts.map(|(id, contact)| {
         let is_founding = false;
-        let seat = Seat {
+        let member_record = MemberRecord {
             contact,
             is_founding,
         };
-        (id, seat)
+        (id, member_record)
     });
     let voted = store.vote().map_or(0, |vote| vote.leader_id.term);
     let vote = Vote::new(voted.max(last.leader_id.term) + 1, me);
     let entry = Entry {
         log_id: LogId::new(vote.leader_id, last.index + 1),
-        payload: Payload::Membership(sole_voter(me, seats.collect())),
+        payload: Payload::Membership(sole_voter(me, member_records.collect())),
     };
     store.repair()?;
     // The group changes first, so that the old one can never see this entry.

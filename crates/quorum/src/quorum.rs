@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use crate::limits::{MAX_ENTRY_LEN, MAX_VOTERS};
 use crate::member::Peer;
 use crate::problem::Problem;
-use crate::status::{Mandate, State, Status};
+use crate::status::{LeadershipToken, State, Status};
 
 /// A running voter. Its futures need a tokio runtime with timers, which need not be the one it runs on. They may be
 /// dropped at any time; what they have asked for may then still happen.
@@ -31,16 +31,19 @@ pub trait Quorum: Send + Sync {
         Vec::new()
     }
 
-    /// Append `entry`, and wait until it is committed and applied here, or the mandate ends. Returns what
+    /// Append `entry`, and wait until it is committed and applied here, or the leadership token ends. Returns what
     /// [`StateMachine::apply`](crate::StateMachine::apply) has returned.
-    fn propose(&self, mandate: Mandate, entry: Bytes)
-    -> BoxFuture<'_, Result<Bytes, ProposeError>>;
+    fn propose(
+        &self,
+        leadership_token: LeadershipToken,
+        entry: Bytes,
+    ) -> BoxFuture<'_, Result<Bytes, ProposeError>>;
 
     /// Ask a quorum whether this node still leads (ReadIndex). On success, all that was committed before this call is
     /// applied here. No clock is trusted for that.
-    fn confirm(&self, mandate: Mandate) -> BoxFuture<'_, Result<(), NotLeader>>;
+    fn confirm(&self, leadership_token: LeadershipToken) -> BoxFuture<'_, Result<(), NotLeader>>;
 
-    /// End the mandate, and let the voter with the longest log take over at once. Returns the new leader.
+    /// End the leadership token, and let the voter with the longest log take over at once. Returns the new leader.
     fn transfer_leadership(&self) -> BoxFuture<'_, Result<BrokerId, TransferError>>;
 
     /// Make a running node a voter, once it has caught up. It must have joined the group, which it does by itself if
@@ -64,7 +67,7 @@ pub trait Quorum: Send + Sync {
     fn stop(&self) -> BoxFuture<'_, ()>;
 }
 
-/// The mandate has ended.
+/// The leadership token has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this node does not lead the quorum")]
 pub struct NotLeader;
@@ -72,13 +75,13 @@ pub struct NotLeader;
 /// Why an entry is not known to be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// The mandate had ended. The entry will never be applied.
+    /// The leadership token had ended. The entry will never be applied.
     #[error("this node does not lead the quorum")]
     NotLeader,
     /// The entry has this many bytes. It will never be applied.
     #[error("an entry of {0} bytes is larger than the limit of {MAX_ENTRY_LEN} bytes")]
     TooLarge(usize),
-    /// The mandate has ended since. The entry may still be applied, but not after one that is proposed from now on.
+    /// The leadership token has ended since. The entry may still be applied, but not after one that is proposed from now on.
     #[error("this node has lost the quorum, and does not know whether the entry is committed")]
     Unknown,
 }
@@ -89,10 +92,10 @@ pub enum TransferError {
     /// There is nothing to transfer.
     #[error("this node does not lead the quorum")]
     NotLeader,
-    /// The mandate goes on.
+    /// The leadership token goes on.
     #[error("no other voter can take over")]
     NoSuccessor,
-    /// The mandate has ended, and an election will follow.
+    /// The leadership token has ended, and an election will follow.
     #[error("no other voter has taken over in time")]
     TimedOut,
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use crate::codec::{Codec, DecodeError, fields, require, variants};
 use crate::limits::{MAX_ENTRY_LEN, MAX_VOTERS};
-use crate::member::{MemberId, Seat};
+use crate::member::{MemberId, MemberRecord};
 
 /// Terms and indexes are below this, so that adding to them cannot overflow.
 const MAX_COUNT: u64 = 1 << 62;
@@ -19,7 +19,7 @@ openraft::declare_raft_types!(
         D = Proposal,
         R = Bytes,
         NodeId = MemberId,
-        Node = Seat,
+        Node = MemberRecord,
 );
 
 pub(crate) type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, MemberId>;
@@ -27,7 +27,7 @@ pub(crate) type LogId = openraft::LogId<LeaderId>;
 pub(crate) type Vote = openraft::Vote<LeaderId>;
 pub(crate) type Payload = openraft::EntryPayload<Proposal, Membership>;
 pub(crate) type Entry = openraft::Entry<LeaderId, Payload>;
-pub(crate) type Membership = openraft::Membership<MemberId, Seat>;
+pub(crate) type Membership = openraft::Membership<MemberId, MemberRecord>;
 pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
 
@@ -112,25 +112,29 @@ impl Codec for Membership {
         let sets = self.get_joint_config().iter();
         let sets: Vec<Vec<MemberId>> = sets.map(|set| set.iter().copied().collect()).collect();
         sets.put(out);
-        let seats: Vec<_> = self.nodes().map(|(id, seat)| (*id, seat.clone())).collect();
-        seats.put(out);
+        let member_records: Vec<_> = self
+            .nodes()
+            .map(|(id, member_record)| (*id, member_record.clone()))
+            .collect();
+        member_records.put(out);
     }
 
     fn get(input: &mut Bytes) -> Result<Self, DecodeError> {
         const INVALID: &str = "the members are invalid";
         let sets: Vec<Vec<MemberId>> = Codec::get(input)?;
-        let seats: Vec<(MemberId, Seat)> = Codec::get(input)?;
+        let member_records: Vec<(MemberId, MemberRecord)> = Codec::get(input)?;
         require((1..=2).contains(&sets.len()), INVALID)?;
         require(sets.iter().all(|set| !set.is_empty()), INVALID)?;
         require(
             sets.iter().all(|set| set.is_sorted_by(|a, b| a < b)),
             INVALID,
         )?;
-        require(seats.is_sorted_by(|a, b| a.0 < b.0), INVALID)?;
+        require(member_records.is_sorted_by(|a, b| a.0 < b.0), INVALID)?;
         // Each voter may have a successor.
-        require(seats.len() <= 2 * MAX_VOTERS, INVALID)?;
+        require(member_records.len() <= 2 * MAX_VOTERS, INVALID)?;
         let sets = sets.into_iter().map(BTreeSet::from_iter).collect();
-        Self::new(sets, BTreeMap::from_iter(seats)).map_err(|_| DecodeError::Invalid(INVALID))
+        Self::new(sets, BTreeMap::from_iter(member_records))
+            .map_err(|_| DecodeError::Invalid(INVALID))
     }
 }
 
@@ -151,8 +155,11 @@ pub(crate) fn follows(previous: &LogId, next: &LogId) -> bool {
 }
 
 /// The members of a group in which only `voter` votes.
-pub(crate) fn sole_voter(voter: MemberId, seats: BTreeMap<MemberId, Seat>) -> Membership {
-    Membership::new(vec![BTreeSet::from([voter])], seats).expect("the voter has a seat")
+pub(crate) fn sole_voter(
+    voter: MemberId,
+    member_records: BTreeMap<MemberId, MemberRecord>,
+) -> Membership {
+    Membership::new(vec![BTreeSet::from([voter])], member_records).expect("the voter has a seat")
 }
 
 /// A snapshot of the state machine: its name, and the part of the Raft log that it replaces.

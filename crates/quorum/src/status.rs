@@ -10,7 +10,7 @@ use crate::problem::Problem;
 /// The right of this node to propose entries, from one election. It holds the Raft term, which is unique only within
 /// one node, and must not be used as a leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Mandate(pub u64);
+pub struct LeadershipToken(pub u64);
 
 /// How far a node has come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub struct State {
     pub leader: Option<BrokerId>,
     /// Set while this node may act as the leader: it has applied all entries of earlier leaders, and a quorum answers
     /// it. When this appears or changes the controller claims an epoch, and when it disappears the controller resigns.
-    pub mandate: Option<Mandate>,
+    pub leadership_token: Option<LeadershipToken>,
     /// The voters, by node id. During a change, those after it.
     pub voters: Vec<(MemberId, Contact)>,
 }

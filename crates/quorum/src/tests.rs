@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use ottla_protocol::ids::BrokerId;
 use uuid::Uuid;
 
-use crate::member::{Contact, Group, MemberId, Peer, Seat};
+use crate::member::{Contact, Group, MemberId, MemberRecord, Peer};
 use crate::raft_types::{
     Companion, Entry, LeaderId, LogId, Payload, Proposal, SnapshotMeta, StoredMembership,
     sole_voter,
@@ -44,8 +44,8 @@ fn member(node: i32, files: u8) -> MemberId {
     }
 }
 
-fn seat(node: i32) -> Seat {
-    Seat {
+fn member_record(node: i32) -> MemberRecord {
+    MemberRecord {
         contact: Contact {
             address: peer(node).address,
             details: "details".into(),
@@ -75,8 +75,8 @@ fn entry(term: u64, index: u64, len: usize) -> Entry {
 
 /// A snapshot of the voter 1 and the learner 2.
 fn companion(term: u64, index: u64) -> Companion {
-    let seats = BTreeMap::from([1, 2].map(|node| (member(node, 0), seat(node))));
-    let members = sole_voter(member(1, 0), seats);
+    let member_records = BTreeMap::from([1, 2].map(|node| (member(node, 0), member_record(node))));
+    let members = sole_voter(member(1, 0), member_records);
     Companion {
         name: format!("{index}.checkpoint"),
         meta: SnapshotMeta {

@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use ottla_storage::Fs;
+use ottla_storage::lock::lock;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
-use ottla_storage::lock::lock;
 
 use self::duplicates::Duplicates;
 use crate::engine::Engine;
@@ -27,7 +27,7 @@ use crate::problem::Problem;
 use crate::quorum::Quorum;
 use crate::settings::{Elections, Settings};
 use crate::state_machine::{KafkaLog, Origin, StateMachine};
-use crate::status::{Mandate, Phase, State};
+use crate::status::{LeadershipToken, Phase, State};
 use crate::store::{Identity, Store, StoreError};
 use crate::transport::Transport;
 
@@ -164,7 +164,7 @@ impl Voter {
                 group,
                 was_voter: identity.was_voter,
                 leader: view.leader.and_then(|leader| view.peer(&leader)),
-                members: (view.is_leading).then(|| view.seats.keys().copied().collect()),
+                members: (view.is_leading).then(|| view.member_records.keys().copied().collect()),
             }),
         };
         Report {
@@ -193,12 +193,12 @@ impl Voter {
             let (phase, problem) = assess(&self.report(&view), &view, &lock(&self.answers));
             let has_abdicated = self.abdicated_term.load(Ordering::SeqCst) == view.term;
             let may_claim = view.is_leading && phase == Phase::Voter && !has_abdicated;
-            let contact = |id: &MemberId| (*id, view.seats[id].contact.clone());
+            let contact = |id: &MemberId| (*id, view.member_records[id].contact.clone());
             let new = State {
                 phase,
                 problem,
                 leader: view.leader.map(|leader| leader.node_id),
-                mandate: may_claim.then_some(Mandate(view.term)),
+                leadership_token: may_claim.then_some(LeadershipToken(view.term)),
                 voters: view.voters.iter().map(contact).collect(),
             };
             replace(state, new)

@@ -2,7 +2,7 @@
 //!
 //! Brokers connect to the controllers, never the other way round. The `observer` reads the metadata log and publishes the
 //! images, `lifecycle` registers the broker and sends its heartbeats, and `remote_controller` passes on what the
-//! controller has to decide. `presence` tells the voters of Ottla that the broker runs.
+//! controller has to decide. `liveness` tells the voters of Ottla that the broker runs.
 //! [`ClusterMember`] does for a member what `EmbeddedController` does for a single node. The
 //! broker of a voter is a member like any other, except that `local_reader` takes the metadata from that voter,
 //! or by a `detour` while that voter gets none.
@@ -14,10 +14,10 @@ mod envelope;
 mod fetch;
 mod leader;
 mod lifecycle;
+mod liveness;
 mod local_reader;
 mod member;
 mod observer;
-mod presence;
 mod raft_transport;
 mod reader;
 mod registration;

@@ -37,13 +37,11 @@
 //! | Where is the state of a mirror? | in its topic configs and its log; the leader has lag and causes of stops in `LedPartition`, in memory only |
 //! | Where does a follower truncate its log? | `replica/fetcher/truncation.rs` |
 //! | When does a follower checkpoint its log start offset? | `replica/fetcher/unsaved_starts.rs`, beside its fetches |
-//! | When does a follower stop waiting for its fsync? | `replica/patience.rs` |
+//! | When does a follower stop waiting for its fsync? | `replica/sync_timeout.rs` |
 //! | What repairs a damaged replica? | `replica/repair.rs` |
 //! | Where does a follower get its state if it is sent to the remote tier? | `replica/tier_state.rs` |
-//! | Who tells the controller that the broker is alive? | `cluster/presence.rs` |
+//! | Who tells the controller that the broker is alive? | `cluster/liveness.rs` |
 
 pub mod cluster;
 pub mod mirror;
 pub mod replica;
-
-

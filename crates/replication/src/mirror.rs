@@ -21,11 +21,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub use dependencies::Dependencies;
 use ottla_protocol::declared::ottla_mirror::{MirrorSync, OttlaMirrorRequest, OttlaMirrorResponse};
 use ottla_runtime::computation::spawn;
 use ottla_storage::lock::lock;
 use ottla_telemetry::{Collect, Page, Telemetry};
-pub use dependencies::Dependencies;
 use source::Source;
 
 mod catch_up;
@@ -102,7 +102,7 @@ impl Mirrors {
 
     /// The mirror topics, with the partitions that this broker leads.
     pub fn report(&self) -> OttlaMirrorResponse {
-        report::of(&self.broker, &self.sources)
+        report::mirror_response(&self.broker, &self.sources)
     }
 
     /// Serves an authorized request of `ottla mirror`. One that names a source, but no topics to sync, learns about its groups.
@@ -117,10 +117,12 @@ impl Mirrors {
                 sync = sync::before_promotion(&self.broker, source, &request.sync).await
             }
             None if request.sync.is_empty() => {}
-            None => sync.problems.push(ottla_client::mirror::state::unconfigured(
-                self.broker.metadata.node_id().0,
-                &request.source,
-            )),
+            None => sync
+                .problems
+                .push(ottla_client::mirror::state::unconfigured(
+                    self.broker.metadata.node_id().0,
+                    &request.source,
+                )),
         }
         OttlaMirrorResponse {
             sync,

@@ -12,9 +12,9 @@ pub mod fetcher;
 pub mod fetcher_manager;
 mod fetcher_task;
 pub mod health_exchange;
-mod patience;
 pub mod removed_replicas;
 pub mod repair;
+mod sync_timeout;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -26,7 +26,7 @@ pub fn without_workers<T>(work: impl FnOnce() -> T) -> T {
 /// Run `work` on this thread, after another one has taken over the runtime's tasks and sockets. That costs some tens of
 /// microseconds. The callers limit how many of them run at once.
 pub fn run_long<T>(work: impl FnOnce() -> T) -> T {
-    relay::assert_not_guest();
+    relay::assert_not_inline();
     hand_over(work)
 }
 

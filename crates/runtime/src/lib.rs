@@ -17,5 +17,3 @@ pub mod expression;
 pub mod logging;
 pub mod platform;
 pub mod shutdown;
-
-

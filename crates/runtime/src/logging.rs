@@ -84,7 +84,9 @@ const fn parts(module: &str) -> [&[u8]; 2] {
 const fn strip_prefix<'a>(text: &'a [u8], prefix: &[u8]) -> Option<&'a [u8]> {
     match (text, prefix) {
         (_, []) => Some(text),
-        ([first, text @ ..], [wanted, prefix @ ..]) if *first == *wanted => strip_prefix(text, prefix),
+        ([first, text @ ..], [wanted, prefix @ ..]) if *first == *wanted => {
+            strip_prefix(text, prefix)
+        }
         _ => None,
     }
 }

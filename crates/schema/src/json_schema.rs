@@ -44,7 +44,7 @@ impl JsonSchema {
     }
 
     fn links(&self) -> Result<Links<'_>, Fault> {
-        Links::of(&self.root, &self.imports)
+        Links::from_schema(&self.root, &self.imports)
     }
 
     pub(crate) fn print(&self, is_normalized: bool) -> String {

@@ -44,7 +44,7 @@ impl Number {
         Some((number, scale))
     }
 
-    pub(crate) fn of(json: &Json) -> Option<Self> {
+    pub(crate) fn from_json(json: &Json) -> Option<Self> {
         match json {
             Json::Number(text) => Self::parse(text),
             _ => None,

@@ -14,7 +14,9 @@ use std::sync::atomic::AtomicBool;
 use ottla_config::{BrokerConfig, SecuritySettings};
 use ottla_metadata::cache::MetadataCache;
 use ottla_metadata::image::MetadataImage;
-use ottla_metadata::image::acls::{AclsVersion, Holder, LITERAL, MatchingAcls, Operations, PREFIXED, WILDCARD};
+use ottla_metadata::image::acls::{
+    AclsVersion, Holder, LITERAL, MatchingAcls, Operations, PREFIXED, WILDCARD,
+};
 
 use super::Principal;
 use audit::MatchingAcl;
@@ -77,11 +79,11 @@ impl Authorizer {
     }
 
     /// The authorizer of the node with this configuration.
-    pub fn of_node(config: &BrokerConfig, metadata: Arc<MetadataCache>) -> Self {
+    pub fn for_node(config: &BrokerConfig, metadata: Arc<MetadataCache>) -> Self {
         let authorizer = Self::new(&config.security, metadata).0;
         Self(authorizer.map(|authorizer| StandardAuthorizer {
             is_single_node: config.is_single_node(),
-            unknown_groups: UnknownGroupsPolicy::of_node(config),
+            unknown_groups: UnknownGroupsPolicy::for_node(config),
             ..authorizer
         }))
     }

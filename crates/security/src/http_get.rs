@@ -19,8 +19,8 @@ use tokio::time::timeout;
 pub(super) use self::proxy::Proxies;
 use self::proxy::{Proxy, Route};
 use self::url::Target;
-use ottla_config::Password;
 use crate::tls::Refusal;
+use ottla_config::Password;
 
 /// Largest body, bytes.
 const MAX_BODY: usize = 1024 * 1024;
@@ -88,7 +88,7 @@ impl From<ottla_http::Error> for HttpError {
         match error {
             ottla_http::Error::Connect(reason) => Self::Connect(reason),
             ottla_http::Error::Response(reason) => Self::Answer(reason),
-            ottla_http::Error::Tls(error) => Self::Tls(match Refusal::of(&error) {
+            ottla_http::Error::Tls(error) => Self::Tls(match Refusal::from_error(&error) {
                 Some(refusal) => format!("its certificate {refusal}"),
                 None => error.to_string(),
             }),

@@ -9,8 +9,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_protocol::ids::Timestamp;
 use ottla_config::SaslMechanism;
+use ottla_protocol::ids::Timestamp;
 
 use crate::Principal;
 pub use error::AuthenticationError;

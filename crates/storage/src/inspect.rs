@@ -60,7 +60,7 @@ pub enum FileKind {
 
 impl FileKind {
     /// The type of the file at `path`.
-    pub fn of(path: &Path) -> Self {
+    pub fn from_path(path: &Path) -> Self {
         let name = path.file_name().and_then(|name| name.to_str());
         let Some(name) = name else {
             return Self::Unknown;

@@ -475,7 +475,7 @@ impl Segment {
         while let Some(batch) = scan.next()? {
             last = Some(batch.header);
             next = batch.header.next_offset();
-            max = max.or_later(TimestampOffset::of(&batch.header));
+            max = max.or_later(TimestampOffset::from_header(&batch.header));
         }
         if scan.position() != u64::from(size) {
             return Err(self.corrupt(scan.position(), "no valid batch where one is expected"));

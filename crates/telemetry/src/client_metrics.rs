@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
-use uuid::Uuid;
 use ottla_storage::lock::lock;
+use uuid::Uuid;
 
 use super::page::ClientLabels;
 use super::{Collect, Name, Page};

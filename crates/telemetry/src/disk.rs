@@ -3,10 +3,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ottla_config::BrokerConfig;
 use ottla_text::size;
 use rustix::fs::statvfs;
 use rustix::io::Errno;
-use ottla_config::BrokerConfig;
 
 use super::Collect;
 use super::page::Page;
@@ -42,7 +42,7 @@ impl DiskMetrics {
         }
     }
 
-    pub(super) fn of(config: &BrokerConfig) -> Self {
+    pub(super) fn from_config(config: &BrokerConfig) -> Self {
         let dirs = config.log_dirs();
         let metadata_dir = Some(config.metadata_log_dir()).filter(|it| !dirs.contains(it));
         Self { dirs, metadata_dir }
@@ -63,7 +63,7 @@ impl Space {
     ///
     /// # Errors
     /// If the path does not exist or the file system cannot be queried.
-    pub fn of(path: &Path) -> io::Result<Self> {
+    pub fn for_path(path: &Path) -> io::Result<Self> {
         let space = statvfs(path)?;
         Ok(Self {
             free: space.f_bavail.saturating_mul(space.f_frsize),
@@ -95,7 +95,9 @@ impl Space {
 impl Collect for DiskMetrics {
     fn collect(&self, page: &mut Page) {
         for dir in &self.dirs {
-            let Ok(space) = Space::of(dir) else { continue };
+            let Ok(space) = Space::for_path(dir) else {
+                continue;
+            };
             let sample = LogDirSample {
                 path: &dir.to_string_lossy(),
                 free: space.free,
@@ -107,7 +109,7 @@ impl Collect for DiskMetrics {
 
     fn find_problems(&self, found: &mut Problems) {
         let dirs = self.dirs.iter().chain(&self.metadata_dir);
-        found.extend(dirs.filter_map(|dir| Space::of(dir).ok()?.problem(dir)));
+        found.extend(dirs.filter_map(|dir| Space::for_path(dir).ok()?.problem(dir)));
     }
 }
 

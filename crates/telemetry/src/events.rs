@@ -1,7 +1,7 @@
 //! Events: administrative changes, rebalances, and what happens to nodes and replicas.
 //!
 //! The node that decides something records it once. That writes a line to its log, and adds the event to a bounded list in
-//! memory. Brokers copy each other's lists (`status_page/event_exchange.rs`), so an event outlives its node. The status
+//! memory. Brokers copy each other's lists (`web/status_page/event_exchange.rs`), so an event outlives its node. The status
 //! page and the commands show the list.
 //!
 //! `action` has the kinds of events, `recent` the list, `flood` limits the log, and `words` keeps the text of clients
@@ -203,7 +203,7 @@ fn log(event: &Event) {
             )
         };
     }
-    match Kind::of(event) {
+    match Kind::from_event(event) {
         Kind::Change => line!(info, CHANGES),
         Kind::Rebalance => line!(info, REBALANCES),
         Kind::Cluster if event.is_warning => line!(warn, CLUSTER),

@@ -5,8 +5,8 @@
 //!
 //! The histograms of `metrics-util` are not used, because they buffer every sample and need periodic upkeep.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ottla_storage::lock::lock;
@@ -83,7 +83,7 @@ pub struct Recent {
 
 impl Quantiles {
     /// The quantiles of `count` samples with value zero.
-    pub fn of_zeros(count: u64) -> Self {
+    pub fn from_zeros(count: u64) -> Self {
         Self {
             values: QUANTILES.iter().map(|(label, _)| (*label, 0.0)).collect(),
             sum: 0.0,
@@ -294,7 +294,10 @@ mod tests {
         for label in ["0.5", "0.50"] {
             assert_eq!(quantile(&quantiles, label), 3.0, "{label}");
         }
-        assert_eq!(Quantiles::of_zeros(4).values.len(), quantiles.values.len());
+        assert_eq!(
+            Quantiles::from_zeros(4).values.len(),
+            quantiles.values.len()
+        );
     }
 
     #[test]

@@ -23,8 +23,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
-use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_config::BrokerConfig;
+use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_storage::lock::lock;
 
 use self::problem::mutes::Mutes;
@@ -32,8 +32,6 @@ use self::problem::node_refusals::NodeRefusals;
 use self::problem::own_failures::OwnFailures;
 use self::problem::{Problem, Problems, Purpose, RecentProblems};
 
-pub mod memory_limit;
-pub mod version;
 pub mod catalogue;
 pub mod client_metrics;
 pub mod client_software;
@@ -44,6 +42,7 @@ pub mod health;
 pub mod histogram;
 pub(crate) mod limit;
 pub mod log;
+pub mod memory_limit;
 pub mod page;
 pub mod problem;
 pub mod process;
@@ -54,6 +53,7 @@ pub mod sample;
 mod status_reporter;
 pub mod striped;
 pub mod topic;
+pub mod version;
 pub mod waiting;
 
 pub use catalogue::Name;
@@ -149,7 +149,7 @@ impl Telemetry {
         let max_topics = usize::try_from(config.ottla.metrics_topic_series_max).unwrap_or(0);
         let collectors: Vec<Arc<dyn Collect>> = vec![
             Arc::new(process::ProcessMetrics::default()),
-            Arc::new(disk::DiskMetrics::of(config)),
+            Arc::new(disk::DiskMetrics::from_config(config)),
         ];
         Self {
             requests: RequestMetrics::default(),

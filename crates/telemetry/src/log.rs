@@ -6,6 +6,7 @@ use std::io::IsTerminal;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use ottla_protocol::ids::Timestamp;
+use ottla_runtime::clock::{Clock, SystemClock};
 use time::UtcDateTime;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::EnvFilter;
@@ -13,7 +14,6 @@ use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
 use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::fmt::{FmtContext, FormattedFields};
 use tracing_subscriber::registry::LookupSpan;
-use ottla_runtime::clock::{Clock, SystemClock};
 
 use loggers::SetFilter;
 

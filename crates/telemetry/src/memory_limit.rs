@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_config::state_budget::{BudgetShare, Urgency};
+use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_storage::lock::lock;
 
 use crate::log::Repeats;
@@ -68,7 +68,7 @@ impl MemoryLimit {
         key: &'static str,
         max: i64,
     ) -> Arc<Self> {
-        Arc::new(Self::of(share, what, key, max))
+        Arc::new(Self::from_share(share, what, key, max))
     }
 
     /// As [`Self::new`], for a kind whose size somebody else measures for the budget.
@@ -80,11 +80,16 @@ impl MemoryLimit {
     ) -> Arc<Self> {
         Arc::new(Self {
             reports_reservations: false,
-            ..Self::of(share, what, key, max)
+            ..Self::from_share(share, what, key, max)
         })
     }
 
-    fn of(share: Option<BudgetShare>, what: &'static str, key: &'static str, max: i64) -> Self {
+    fn from_share(
+        share: Option<BudgetShare>,
+        what: &'static str,
+        key: &'static str,
+        max: i64,
+    ) -> Self {
         Self {
             what,
             key,

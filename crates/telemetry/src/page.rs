@@ -68,7 +68,7 @@ pub struct Labels {
 impl Labels {
     /// Formats the labels of `name`. `values` are in the order of the table. In Prometheus an empty value is the same
     /// as no label.
-    pub fn of(name: Name, values: &[&str]) -> Self {
+    pub fn from_values(name: Name, values: &[&str]) -> Self {
         let metric = name.metric();
         let mut text = String::new();
         let mut has_names = false;
@@ -164,7 +164,7 @@ impl Page {
                 self.registry
                     .record(metric, "", &registry::labels(metric, labels), sample)
             }
-            None => self.put(name, &Labels::of(name, labels), value),
+            None => self.put(name, &Labels::from_values(name, labels), value),
         }
     }
 
@@ -179,7 +179,7 @@ impl Page {
 
     /// Adds a sample of a metric that has a series for each topic, group or client.
     pub fn labelled(&mut self, name: Name, labels: &[&str], value: i64) {
-        let labels = Labels::of(name, labels);
+        let labels = Labels::from_values(name, labels);
         self.add_series(name as usize, &labels, &value);
     }
 
@@ -201,14 +201,8 @@ impl Page {
     }
 
     /// Adds a gauge with further labels that a client has chosen.
-    pub fn float_with(
-        &mut self,
-        name: Name,
-        labels: &[&str],
-        more: &ClientLabels,
-        value: f64,
-    ) {
-        let mut labels = Labels::of(name, labels);
+    pub fn float_with(&mut self, name: Name, labels: &[&str], more: &ClientLabels, value: f64) {
+        let mut labels = Labels::from_values(name, labels);
         labels.text.pop();
         labels.has_names = true;
         for (label, value) in &more.0 {
@@ -235,7 +229,7 @@ impl Page {
         let mut labels = registry::labels(metric, values);
         (self.registry).record(metric, "_count", &labels, Sample::Counter(quantiles.count));
         // A counter with fractions, for which the registry has no type.
-        let rest = format!("_sum{}", Labels::of(name, values).text);
+        let rest = format!("_sum{}", Labels::from_values(name, values).text);
         self.table.add(name as usize, &rest, &quantiles.sum);
         for (quantile, value) in &quantiles.values {
             labels.push(Label::from_static_parts("quantile", quantile));
@@ -445,7 +439,7 @@ mod tests {
             page.integer(Name::LeaderCount, &[], 1);
             for partition in 0..3000 {
                 let topic = "é".repeat(1 + random.below_i64(40) as usize);
-                let labels = Labels::of(Name::LogSize, &[&topic, &partition.to_string()]);
+                let labels = Labels::from_values(Name::LogSize, &[&topic, &partition.to_string()]);
                 for name in [Name::LogSize, Name::LogEndOffset] {
                     if random.chance(70) {
                         page.put(name, &labels, partition);

@@ -11,12 +11,12 @@ pub use self::kind::Kind;
 pub use self::list::{Problems, Purpose, RecentProblems};
 pub use self::text::{Text, argument, named};
 
-pub mod broker_ids;
-pub mod log_dirs;
 pub mod audience;
+pub mod broker_ids;
 pub mod fact;
 mod kind;
 mod list;
+pub mod log_dirs;
 pub mod mutes;
 pub mod node_refusals;
 pub mod outsider;
@@ -111,7 +111,7 @@ impl Subject {
     }
 
     /// A type of a later release counts as the node.
-    fn of_parts(of: &str, name: String) -> Self {
+    fn from_parts(of: &str, name: String) -> Self {
         match of {
             "cluster" => Self::Cluster,
             "broker" => name.parse().map_or(Self::Node, Self::Broker),
@@ -196,7 +196,7 @@ impl Problem {
     }
 
     /// The problem of a group. `state` continues its name.
-    pub fn of_group(kind: Kind, group: &str, state: impl Into<Text>) -> Self {
+    pub fn for_group(kind: Kind, group: &str, state: impl Into<Text>) -> Self {
         let text = "group " + Text::name(group) + " " + state;
         Self::from_text(kind, Subject::Group(group.to_owned()), text)
     }
@@ -295,7 +295,7 @@ impl From<ListedProblem> for Problem {
             kind: kind.copied().unwrap_or(Kind::Other),
             severity: severity.unwrap_or(Severity::Warning),
             is_urgent: listed.is_urgent,
-            subject: Subject::of_parts(&listed.subject_type, listed.subject),
+            subject: Subject::from_parts(&listed.subject_type, listed.subject),
             text: listed.text,
             detail: listed.detail,
             advice: listed.advice,

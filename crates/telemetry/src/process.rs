@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use metrics_process::collector;
 use metrics_process::collector::Metrics;
-use tokio::runtime::Handle;
 use ottla_runtime::platform;
+use tokio::runtime::Handle;
 
 use super::catalogue::Name;
 use super::page::Page;

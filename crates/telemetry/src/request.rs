@@ -165,7 +165,7 @@ impl RequestMetrics {
             let Some(api) = api.get() else { continue };
             if Some(key) == fetch && fetchers.is_none() {
                 api.collect(&[api.name, FETCH_CONSUMER], page);
-                let none = Quantiles::of_zeros(0);
+                let none = Quantiles::from_zeros(0);
                 for name in PARTS.iter().chain(&[Name::TotalTime, Name::RequestBytes]) {
                     page.summary(*name, &[FETCH_FOLLOWER], &none);
                 }
@@ -281,7 +281,7 @@ impl ApiMetrics {
                 let zeros = total.count.saturating_sub(histogram.count());
                 histogram.quantiles(now, MS_PER_US, zeros)
             }
-            None => Quantiles::of_zeros(total.count),
+            None => Quantiles::from_zeros(total.count),
         };
         let mut summaries: Vec<_> = PARTS
             .into_iter()

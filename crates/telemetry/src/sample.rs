@@ -61,7 +61,7 @@ impl PartitionSample<'_> {
         if !page.wants(Name::LogSize) {
             return;
         }
-        let labels = Labels::of(Name::LogSize, &[self.topic, &self.partition.to_string()]);
+        let labels = Labels::from_values(Name::LogSize, &[self.topic, &self.partition.to_string()]);
         page.put(Name::LogSize, &labels, self.size);
         page.put(Name::LogStartOffset, &labels, self.log_start_offset);
         page.put(Name::LogEndOffset, &labels, self.log_end_offset);

@@ -3,8 +3,8 @@
 use std::sync::{Arc, OnceLock};
 
 use ottla_protocol::declared::ottla_status::{OttlaStatusRequest, OttlaStatusResponse};
-use tokio::sync::Semaphore;
 use ottla_runtime::computation::spawn;
+use tokio::sync::Semaphore;
 
 /// Maximum number of reports that are made at the same time. Further requests wait.
 const MAX_REPORTS: usize = 2;

@@ -210,7 +210,7 @@ impl TopicCounters {
     }
 
     fn write(&self, topic: &str, page: &mut Page) {
-        let labels = Labels::of(Name::MessagesIn, &[topic]);
+        let labels = Labels::from_values(Name::MessagesIn, &[topic]);
         for (name, value) in self.values() {
             page.put(name, &labels, value);
         }

@@ -256,7 +256,7 @@ pub fn leave_out_tiered(
             continue;
         };
         let mut copied = log.start;
-        for span in catalog.of(partition).spans(&history, log.start) {
+        for span in catalog.for_partition(partition).spans(&history, log.start) {
             let objects = || SegmentObjects::find(store, prefix, &span.segment);
             if span.from > copied || objects().and_then(|objects| objects.check()).is_err() {
                 break;

@@ -65,7 +65,7 @@ pub struct Span {
 
 impl Catalog {
     /// The segments of a partition.
-    pub fn of(&self, partition: PartitionId) -> &RemoteSegments {
+    pub fn for_partition(&self, partition: PartitionId) -> &RemoteSegments {
         self.partitions.get(&partition).unwrap_or(&self.none)
     }
 
@@ -86,7 +86,7 @@ impl Catalog {
 
     /// Forget a partition if it has no segments.
     pub fn forget_if_empty(&mut self, partition: PartitionId) {
-        if self.of(partition).is_empty() {
+        if self.for_partition(partition).is_empty() {
             self.partitions.remove(&partition);
         }
     }

@@ -17,9 +17,9 @@ use std::sync::{Arc, Mutex};
 use std::task::Waker;
 use std::time::Duration;
 
+use ottla_storage::lock::lock;
 use ottla_storage::{File, platform};
 use uuid::Uuid;
-use ottla_storage::lock::lock;
 
 use crate::counters::Counters;
 use crate::host::Clock;
@@ -136,7 +136,7 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    fn of<'a>(entries: impl Iterator<Item = &'a Entry>) -> Self {
+    fn from_entries<'a>(entries: impl Iterator<Item = &'a Entry>) -> Self {
         let with_file = entries.filter(|entry| !matches!(entry.content, Content::Failed(..)));
         with_file.fold(Self::default(), |sum, entry| Self {
             bytes: sum.bytes + entry.len(),
@@ -221,7 +221,10 @@ impl State {
             return false;
         }
         let kept = (self.entries()).filter(|(id, entry)| entry.is_kept(id.1, need, now));
-        let (kept, limit) = (Usage::of(kept.map(|(_, entry)| entry)), self.limit);
+        let (kept, limit) = (
+            Usage::from_entries(kept.map(|(_, entry)| entry)),
+            self.limit,
+        );
         let has_room = kept.bytes + len.min(limit.bytes / 8) <= limit.bytes / 8 * need as u64
             && kept.files < limit.files / 8 * need as u64;
         if !has_room {
@@ -239,10 +242,11 @@ impl State {
             entries.retain(|e| !matches!(e.content, Content::Failed(_, until) if until <= now));
             !entries.is_empty()
         });
-        let mut used = Usage::of(self.entries().map(|(_, entry)| entry));
+        let mut used = Usage::from_entries(self.entries().map(|(_, entry)| entry));
         let is_idle = |entry: &Entry| !entry.is_busy(now) && entry.chunk().is_some();
         let passed = self.entries().map(|(_, entry)| entry);
-        let mut passed = Usage::of(passed.filter(|entry| entry.is_passed && is_idle(entry))).bytes;
+        let mut passed =
+            Usage::from_entries(passed.filter(|entry| entry.is_passed && is_idle(entry))).bytes;
         let mut evicted = Vec::new();
         while used.bytes + len > self.limit.bytes
             || used.files >= self.limit.files
@@ -295,7 +299,7 @@ impl ChunkCache {
 
     /// What the cache has, with the room for downloads.
     pub(crate) fn usage(&self) -> Usage {
-        Usage::of(lock(&self.state).entries().map(|(_, entry)| entry))
+        Usage::from_entries(lock(&self.state).entries().map(|(_, entry)| entry))
     }
 
     /// Shrink the cache while its disk is nearly full, and close the files that nobody has read for a while.

@@ -44,8 +44,6 @@ mod throttle;
 pub mod tier;
 pub mod verify;
 
-
-
 pub use host::{Clock, Host, MetadataTopic, Replica};
 pub use manager::RemoteLogManager;
 pub use policy::Policy;

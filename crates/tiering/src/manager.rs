@@ -177,7 +177,10 @@ impl RemoteLogManager {
         }
         let known = self.tier.known();
         if known.error.is_some() {
-            let stuck = own.iter().filter(|id| known.of(**id).is_none()).count();
+            let stuck = own
+                .iter()
+                .filter(|id| known.for_partition(**id).is_none())
+                .count();
             status.failing_partitions += stuck as u64;
         }
         drop(known);
@@ -287,7 +290,7 @@ impl RemoteLogManager {
     /// Do what is due in a partition; retention only in the first turn of a pass. True if there is more to copy.
     fn turn(&self, partition: PartitionId) -> bool {
         let is_first = self.update(partition, |progress| std::mem::take(&mut progress.is_due));
-        let is_loaded = self.tier.known().of(partition).is_some();
+        let is_loaded = self.tier.known().for_partition(partition).is_some();
         if !is_loaded || (self.metadata.partition_count(&self.tier, &*self.host)).is_err() {
             return false;
         }
@@ -347,7 +350,7 @@ impl RemoteLogManager {
     }
 
     fn look<T>(&self, partition: PartitionId, at: impl FnOnce(&RemoteSegments) -> T) -> T {
-        at(self.tier.known().catalog.of(partition))
+        at(self.tier.known().catalog.for_partition(partition))
     }
 
     fn write(&self, partition: PartitionId, records: &[MetadataRecord]) -> io::Result<()> {

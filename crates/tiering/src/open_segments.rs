@@ -6,8 +6,8 @@ use std::task::Waker;
 use std::time::Duration;
 
 use ottla_storage::DetachedSegment;
-use uuid::Uuid;
 use ottla_storage::lock::lock;
+use uuid::Uuid;
 
 use crate::chunk_cache::{Blocked, ChunkCache, FAILED_FOR, RETRY_AFTER, add_waker};
 use crate::counters::Counters;

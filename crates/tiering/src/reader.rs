@@ -162,7 +162,7 @@ impl Tier {
         at: impl FnOnce(&RemoteSegments) -> T,
     ) -> Result<Option<T>, ReadError> {
         let known = self.known();
-        match (known.of(partition), &known.error) {
+        match (known.for_partition(partition), &known.error) {
             (None, Some(error)) => Err(io::Error::other(error.clone()).into()),
             (segments, _) => Ok(segments.map(at)),
         }

@@ -11,8 +11,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use ottla_storage::fs::Source;
-use ottla_storage::{DetachedSegment, File, SegmentFiles};
 use ottla_storage::lock::lock;
+use ottla_storage::{DetachedSegment, File, SegmentFiles};
 
 use crate::chunk_cache::ChunkCache;
 use crate::manifest::{MAX_MANIFEST, Manifest, SegmentIndexes};

@@ -130,7 +130,7 @@ impl Content<'_> {
             Self::File(file, _) => file,
         };
         let mut bytes = vec![0; (part.end - part.start) as usize];
-        let cold = ColdPages::of(file, &part);
+        let cold = ColdPages::for_range(file, &part);
         let read = read_up_to(file, &mut bytes, part.start)?;
         drop(cold);
         match read == bytes.len() {
@@ -145,7 +145,7 @@ struct ColdPages<'a>(&'a dyn File, Range<u64>);
 
 impl<'a> ColdPages<'a> {
     /// `None` if the part is in the page cache, where consumers may need it. Its start may be there by read-ahead.
-    fn of(file: &'a dyn File, part: &Range<u64>) -> Option<Self> {
+    fn for_range(file: &'a dyn File, part: &Range<u64>) -> Option<Self> {
         let last = part.end.saturating_sub(1);
         let is_cold = file.read_cached_at(&mut [0], last).is_err() && file.tells_cached();
         is_cold.then(|| Self(file, part.clone()))

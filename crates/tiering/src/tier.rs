@@ -8,11 +8,11 @@ use crate::catalog::{Catalog, RemoteSegments};
 use crate::chunk_cache::ChunkCache;
 pub use crate::counters::Counters;
 use crate::host::Clock;
-use ottla_storage::lock::unpoisoned;
 use crate::open_segments::OpenSegments;
 use crate::segment::PartitionId;
 use crate::settings::Settings;
 use crate::store::Store;
+use ottla_storage::lock::unpoisoned;
 
 /// The remote tier of a broker.
 pub struct Tier {
@@ -66,10 +66,10 @@ pub(crate) struct Known {
 
 impl Known {
     /// The segments of a partition, if all are known.
-    pub(crate) fn of(&self, partition: PartitionId) -> Option<&RemoteSegments> {
+    pub(crate) fn for_partition(&self, partition: PartitionId) -> Option<&RemoteSegments> {
         let loaded = self.loaded.as_ref()?;
         let is_loaded = loaded.is_empty() || loaded[partition.metadata_partition(loaded.len())];
-        is_loaded.then(|| self.catalog.of(partition))
+        is_loaded.then(|| self.catalog.for_partition(partition))
     }
 }
 
@@ -128,7 +128,7 @@ impl Tier {
     /// Number and size of the remote segments of a partition, once they are known.
     pub fn size_of(&self, partition: PartitionId) -> Option<(usize, u64)> {
         let known = self.known();
-        let segments = known.of(partition)?;
+        let segments = known.for_partition(partition)?;
         Some((segments.copied().len(), segments.bytes()))
     }
 

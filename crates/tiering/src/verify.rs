@@ -54,7 +54,7 @@ pub fn read_catalog(dirs: &[PathBuf]) -> io::Result<Catalog> {
                 .collect();
             files.sort_unstable();
             for path in files.iter().map(|name| dir.join(&log.name).join(name)) {
-                if let FileKind::Log(_) = FileKind::of(&path) {
+                if let FileKind::Log(_) = FileKind::from_path(&path) {
                     let named = |error| io::Error::other(format!("{}: {error}", path.display()));
                     let (records, _) = decode(&std::fs::read(&path)?, Offset(0)).map_err(named)?;
                     records
@@ -104,7 +104,7 @@ pub fn verify(
         // Retention may have deleted a segment while the manifests were read.
         let latest = read_catalog()?;
         for (segment, error) in damaged {
-            let entry = latest.of(segment.partition).get(segment.id);
+            let entry = latest.for_partition(segment.partition).get(segment.id);
             if entry.is_some_and(|entry| entry.state == SegmentState::CopyFinished) {
                 let (topic, index) = (&segment.topic, segment.partition.index);
                 let (start, last) = (segment.start, segment.end.0 - 1);

@@ -1,7 +1,7 @@
-//! The console: the forms and lists under `/console`, and the status pages as one visitor may see them.
+//! The console: the forms and lists under `/console`, and the status pages as one console user may see them.
 //!
 //! A form is turned into a command line of `ottla`, which is shown, and which runs inside the broker. The command's
-//! connections have the visitor's principal and address, so the brokers apply ACLs and quotas as to any client.
+//! connections have the console user's principal and address, so the brokers apply ACLs and quotas as to any client.
 //!
 //! | File | Content |
 //! |---|---|
@@ -11,7 +11,7 @@
 //! | `draft.rs`, `placement.rs` | the bytes and the partition of a record that a form writes |
 //! | `form.rs`, `tickets.rs` | shows a form, and carries it out at most once |
 //! | `lists.rs`, `download.rs` | what only reads |
-//! | `session.rs` | runs a command as the visitor |
+//! | `session.rs` | runs a command as the console user |
 //! | `fuzzing.rs` | the forms for their fuzz target |
 
 use std::sync::Arc;
@@ -23,20 +23,20 @@ use hyper::body::Incoming;
 use hyper::header::{LOCATION, WWW_AUTHENTICATE};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode};
+use ottla_client::Brokers;
+use ottla_config::BrokerConfig;
+use ottla_node::broker::Broker;
+use ottla_runtime::computation::spawn;
+use ottla_security::sasl::oauthbearer::SigningKeys;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use ottla_node::broker::Broker;
-use ottla_client::Brokers;
-use ottla_runtime::computation::spawn;
-use ottla_config::BrokerConfig;
-use ottla_security::sasl::oauthbearer::SigningKeys;
 
-use crate::status_page::Pages;
-use crate::status_page::visitor::Visitor;
-use crate::listener::{Site, console, access, short_pages};
+use crate::listener;
 use crate::listener::console::{Arrival, Body, Responding};
 use crate::listener::html::under;
-use crate::listener;
+use crate::listener::{Site, access, console, short_pages};
+use crate::status_page::Pages;
+use crate::status_page::console_user::ConsoleUser;
 use admission::{Admission, Admitted};
 use routes::Route;
 use session::{Answer, Connector, Session};
@@ -105,19 +105,19 @@ impl console::Console for Console {
             let admitted = self.admission.admit(&broker, &head, &arrival).await;
             arrival
                 .place
-                .used(matches!(admitted, Admitted::Visitor(..)));
+                .used(matches!(admitted, Admitted::ConsoleUser(..)));
             let is_console = console::is_its_path(head.uri.path());
             let (served, reply) = match admitted {
                 Admitted::Reader(_) if !is_console => return Err(Request::from_parts(head, body)),
                 Admitted::Reader(refusal) | Admitted::Nobody(refusal) => (Err(refusal), None),
-                Admitted::Visitor(visitor, reply) if is_console => {
-                    let session = self.connector.session(&broker, visitor);
+                Admitted::ConsoleUser(console_user, reply) if is_console => {
+                    let session = self.connector.session(&broker, console_user);
                     // A command may take long, and must not keep the broker from stopping.
                     drop(broker);
                     (self.serve(session, &head, body).await, reply)
                 }
-                Admitted::Visitor(visitor, reply) => {
-                    (self.status_page(visitor, &head).await, reply)
+                Admitted::ConsoleUser(console_user, reply) => {
+                    (self.status_page(console_user, &head).await, reply)
                 }
             };
             let mut response = match served {
@@ -139,9 +139,9 @@ impl Console {
         pages: &Arc<Pages>,
         others: Option<Arc<Brokers>>,
         signing_keys: &SigningKeys,
-site: &Site,
+        site: &Site,
     ) {
-        let Some(admission) = Admission::of(broker, signing_keys) else {
+        let Some(admission) = Admission::for_broker(broker, signing_keys) else {
             return;
         };
         let console = Self {
@@ -162,7 +162,11 @@ site: &Site,
         let _ = site.console.set(Arc::new(console));
     }
 
-    async fn status_page(&self, visitor: Visitor, head: &Parts) -> Result<Response<Body>, Refusal> {
+    async fn status_page(
+        &self,
+        console_user: ConsoleUser,
+        head: &Parts,
+    ) -> Result<Response<Body>, Refusal> {
         admission::check_request(head, false)?;
         let refusal = access::refusal_of_records(&self.config, &head.headers);
         if let Some(reason) = refusal.filter(|_| listener::shows_records(head.uri.path())) {
@@ -176,7 +180,7 @@ site: &Site,
                 uri.path(),
                 uri.query().unwrap_or_default(),
                 refusal.is_none(),
-                Some(&visitor),
+                Some(&console_user),
             )
         });
         let page = rendering.await.ok().flatten().ok_or_else(failure)?;

@@ -5,10 +5,10 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use tokio::net::TcpStream;
 use ottla_client::invocation::{Failure, Invocation, Printed};
 use ottla_node::connection_handle::ConnectionHandle;
 use ottla_security::Principal;
+use tokio::net::TcpStream;
 
 /// The node that serves the pages.
 pub trait Host: Send + Sync {
@@ -16,7 +16,12 @@ pub trait Host: Send + Sync {
     fn connections(&self) -> Vec<(Arc<str>, IpAddr, Arc<ConnectionHandle>)>;
 
     /// A connection to this node on which `principal` is logged in already.
-    fn connect_as(&self, listener: &str, principal: Principal, address: IpAddr) -> io::Result<TcpStream>;
+    fn connect_as(
+        &self,
+        listener: &str,
+        principal: Principal,
+        address: IpAddr,
+    ) -> io::Result<TcpStream>;
 
     /// Run an `ottla` command. Blocks.
     fn run_command(&self, words: &[String], invocation: Invocation) -> Result<Printed, Failure>;

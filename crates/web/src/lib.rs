@@ -12,13 +12,12 @@
 //!
 //! | Question | File |
 //! |---|---|
-//! | Who may see what? | `listener/routes.rs` has the table of paths, and `listener/access.rs` the rule; in the console, `status_page/visitor.rs` |
+//! | Who may see what? | `listener/routes.rs` has the table of paths, and `listener/access.rs` the rule; in the console, `status_page/console_user.rs` |
 //! | How does one node show the whole cluster? | `status_page/cluster.rs` asks all brokers with OttlaStatus, `peers.rs` beside it decides how long to wait, and `reports.rs` merges the answers |
 //! | Why do no two schemas get one id? | `conditional_append.rs` in `ottla-partition` refuses a change that was decided on an old state, and `schema_registry/service.rs` decides again. Each request reads an immutable copy of the state |
 
-pub mod listener;
 pub mod console;
 pub mod host;
-pub mod status_page;
+pub mod listener;
 pub mod schema_registry;
-
+pub mod status_page;

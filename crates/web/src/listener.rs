@@ -28,22 +28,25 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderValue, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
+use hyper::header::{
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderValue, REFERRER_POLICY,
+    X_CONTENT_TYPE_OPTIONS,
+};
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper::{Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use ottla_config::{BrokerConfig, Endpoint};
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_runtime::shutdown::Shutdown;
+use ottla_telemetry::Telemetry;
+use ottla_telemetry::log::Repeats;
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
-use ottla_telemetry::Telemetry;
-use ottla_telemetry::log::Repeats;
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_config::{BrokerConfig, Endpoint};
-use ottla_runtime::shutdown::Shutdown;
 
 use connections::{Connections, Place};
 use login::Login;
@@ -211,7 +214,7 @@ impl HttpServer {
         }
         let context = SharedContext {
             certificates: self.certificates.clone(),
-            login: Login::of(&context.config),
+            login: Login::from_config(&context.config),
             token: self.token.clone(),
             context,
             scrapes: Arc::new(Semaphore::new(MAX_SCRAPES)),

@@ -14,13 +14,13 @@ mod service;
 
 use std::sync::Arc;
 
-use ottla_node::broker::Broker;
+pub use listener::BoundRegistry;
 use ottla_client::Brokers;
 use ottla_client::schema_decoder::SchemaSource;
+use ottla_node::broker::Broker;
 use ottla_runtime::computation::spawn;
 use ottla_security::sasl::oauthbearer::SigningKeys;
 use ottla_security::tls::SslContexts;
-pub use listener::BoundRegistry;
 use reader::SchemaLog;
 use service::Service;
 

@@ -21,32 +21,33 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use tokio::runtime::Handle;
-use ottla_node::broker::Broker;
 use ottla_client::schema_decoder::SchemaSource;
 use ottla_client::{Brokers, ClientConfig};
-use ottla_node::housekeeping::scheduler;
-use ottla_storage::lock::lock;
 use ottla_config::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use ottla_security::sasl::oauthbearer::SigningKeys;
 use ottla_diagnosis::group_evaluator::{GroupEvaluator, Sources};
+use ottla_node::broker::Broker;
+use ottla_node::housekeeping::scheduler;
+use ottla_security::sasl::oauthbearer::SigningKeys;
+use ottla_storage::lock::lock;
+use tokio::runtime::Handle;
 
-use crate::host::Host;
-use crate::listener::{Site, StatusPage, StatusPages};
-use crate::listener::html::under;
-use cluster::Cluster;
 use crate::console::Console;
+use crate::host::Host;
+use crate::listener::html::under;
+use crate::listener::{Site, StatusPage, StatusPages};
+use cluster::Cluster;
+use console_user::ConsoleUser;
 use event_exchange::EventExchange;
 use history::History;
 use peers::Peers;
 use problems::LastScrape;
 use reader::Reader;
-use visitor::Visitor;
 
 mod action_links;
 mod clients;
 mod cluster;
 mod comparisons;
+pub(crate) mod console_user;
 mod curve;
 mod event_exchange;
 mod events;
@@ -76,7 +77,6 @@ pub(crate) mod units;
 pub(crate) mod url;
 mod usage;
 pub(crate) mod verdict;
-pub(crate) mod visitor;
 
 /// Groups are evaluated at most for one part in this many of the time, so that many groups do not keep the broker busy.
 const REST: u32 = 20;
@@ -159,7 +159,13 @@ impl Pages {
     }
 
     /// Let the HTTP listener serve the pages, and the console if it is on.
-    pub fn mount(self: Arc<Self>, broker: &Broker, others: Option<Arc<Brokers>>, signing_keys: &SigningKeys, site: &Site) {
+    pub fn mount(
+        self: Arc<Self>,
+        broker: &Broker,
+        others: Option<Arc<Brokers>>,
+        signing_keys: &SigningKeys,
+        site: &Site,
+    ) {
         Console::start(broker, &self, others, signing_keys, site);
         let _ = site.pages.set(self);
     }
@@ -180,7 +186,7 @@ impl Pages {
             peers: &self.peers,
             exchange: &self.exchange,
             may_see_records,
-            visitor: None,
+            console_user: None,
             image: broker.metadata().cache.image(),
         }
     }
@@ -218,8 +224,13 @@ impl Pages {
         let cluster = Cluster {
             peers: &self.peers_of_diagnosis,
             ..self.cluster(&broker, false)
-};
-let evaluation = diagnosis.evaluate(&Sources { broker: &broker, runtime: &self.runtime, image: &cluster.image, ask_leaders: &|stalls| cluster.ask_about(stalls) });
+        };
+        let evaluation = diagnosis.evaluate(&Sources {
+            broker: &broker,
+            runtime: &self.runtime,
+            image: &cluster.image,
+            ask_leaders: &|stalls| cluster.ask_about(stalls),
+        });
         *rest_until = now + MAX_REST.min(telemetry.elapsed(now) * REST);
         let mut samples = self.history.lock();
         samples.add_lags(&evaluation.lags, evaluation.has_all_lags);
@@ -248,15 +259,15 @@ impl Pages {
         path: &str,
         query: &str,
         may_see_records: bool,
-        visitor: Option<&Visitor>,
+        console_user: Option<&ConsoleUser>,
     ) -> Option<StatusPage> {
         let broker = self.broker.upgrade()?;
-        let schemas = visitor.map_or_else(
+        let schemas = console_user.map_or_else(
             || self.schemas.clone(),
             |it| it.schemas_in(self.schemas.as_ref()),
         );
         let mut cluster = self.cluster(&broker, may_see_records);
-        cluster.visitor = visitor;
+        cluster.console_user = console_user;
         cluster.reader.schemas = schemas.as_deref();
         let prefix = broker.config().http_path_prefix();
         Some(under(&prefix, || {

@@ -26,7 +26,7 @@ pub struct Record {
 
 impl Record {
     /// A record without key and headers.
-    pub fn of(value: Vec<u8>, timestamp: i64) -> Self {
+    pub fn new(value: Vec<u8>, timestamp: i64) -> Self {
         Self { key: None, value: Some(value), headers: Vec::new(), timestamp }
     }
 }
@@ -84,7 +84,7 @@ pub fn incompressible(size: usize) -> Vec<u8> {
 
 /// Small records that differ.
 pub fn numbered(count: usize, timestamp: i64) -> Vec<Record> {
-    (0..count).map(|i| Record::of(i.to_string().into_bytes(), timestamp)).collect()
+    (0..count).map(|i| Record::new(i.to_string().into_bytes(), timestamp)).collect()
 }
 
 /// Demands that both are the same.

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::thread;
 
-use ottla_runtime::computation::spawn;
 use ottla_config::BrokerConfig;
+use ottla_runtime::computation::spawn;
 
 use crate::{preflight, server};
 

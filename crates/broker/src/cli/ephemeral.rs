@@ -1,20 +1,20 @@
 //! `ottla serve --ephemeral`: a broker for a test, whose data is removed when it stops.
 
-use std::{fs, io};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use nix::sys::signal::{Signal, raise};
 use ottla_cli::load;
 use ottla_cli::load::LoadedConfig;
 use ottla_cli::node_command::ServeArgs;
-use ottla_storage::fs::{Fs, LockGuard, OsFs};
-use ottla_storage::log_dir::{LOCK_FILE, in_use};
-use tempfile::TempDir;
 use ottla_node::faults::link;
 use ottla_runtime::platform;
+use ottla_storage::fs::{Fs, LockGuard, OsFs};
+use ottla_storage::log_dir::{LOCK_FILE, in_use};
 use ottla_telemetry::disk::Space;
+use tempfile::TempDir;
 
 /// Where the clients and the status page of a broker without settings are.
 const USUAL_PORT: u16 = 9092;
@@ -72,7 +72,7 @@ fn defaults(args: &ServeArgs) -> Vec<(String, String)> {
 
 /// Create a data directory, in memory if there is room. It is removed when the result is dropped.
 pub(super) fn data_dir() -> io::Result<TempDir> {
-    let has_room = |dir: &&Path| Space::of(dir).is_ok_and(|space| space.free >= MIN_FREE);
+    let has_room = |dir: &&Path| Space::for_path(dir).is_ok_and(|space| space.free >= MIN_FREE);
     let memory = platform::current().memory_dir().filter(has_room);
     let parent = memory.map_or_else(std::env::temp_dir, Path::to_owned);
     remove_abandoned(&parent);

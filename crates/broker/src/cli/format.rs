@@ -7,14 +7,14 @@ use std::sync::Arc;
 use ottla_cli::exit::{Exit, fail};
 use ottla_cli::node_command::FormatArgs;
 use ottla_cli::{load, print};
-use ottla_protocol::ids::BrokerId;
-use ottla_storage::fs::OsFs;
-use ottla_storage::meta_properties;
-use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_config::BrokerConfig;
 use ottla_metadata::format::check_feature;
 use ottla_metadata::record::{METADATA_VERSION_FEATURE, MetadataVersion};
+use ottla_protocol::ids::BrokerId;
+use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_security::sasl::scram::credential;
+use ottla_storage::fs::OsFs;
+use ottla_storage::meta_properties;
 
 use super::serve;
 use crate::server::{NewCluster, format_data_dirs};

@@ -11,11 +11,11 @@ use nix::sys::signal::Signal;
 use ottla_cli::connect::{CommandError, conclude, notice};
 use ottla_cli::fault;
 use ottla_cli::node_command::ServeArgs;
+use ottla_node::faults::rules::Rules;
+use ottla_runtime::computation::spawn;
+use ottla_runtime::shutdown::{Shutdown, Signals};
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use ottla_runtime::computation::spawn;
-use ottla_node::faults::rules::Rules;
-use ottla_runtime::shutdown::{Shutdown, Signals};
 
 use super::{Exit, ephemeral};
 use control::Control;

@@ -5,26 +5,26 @@ use std::io;
 use std::io::{BufWriter, IsTerminal, StdoutLock, Write, stdout};
 use std::path::{Path, PathBuf};
 
+use ottla_cli::exit::{Exit, fail};
+use ottla_cli::log::{is_data_dir, warn_in_use, with_progress};
+use ottla_config::topic_name::{CLUSTER_METADATA, OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use ottla_protocol::compression::Compression;
 use ottla_protocol::ids::Offset;
 use ottla_storage::checkpoint::parse_offsets;
 use ottla_storage::fs::{Fs, OpenMode, OsFs, read_small};
-use ottla_storage::inspect::{entries, Batch, BatchWalk, FileKind, has_removed_batches};
 use ottla_storage::inspect::entries::Entries;
+use ottla_storage::inspect::{Batch, BatchWalk, FileKind, entries, has_removed_batches};
 use ottla_storage::leader_epoch::LeaderEpochs;
 use ottla_storage::producer_state::{ProducerEntry, snapshot};
 use ottla_tiering::manifest::Manifest;
 use ottla_tiering::object_key::ObjectKind;
 use serde_json::Value;
-use ottla_cli::exit::{Exit, fail};
-use ottla_cli::log::{with_progress, is_data_dir, warn_in_use};
-use ottla_config::topic_name::{CLUSTER_METADATA, OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 
 use self::line::Line;
 use self::records::{Content, timestamp_type};
 
-mod records;
 mod line;
+mod records;
 
 /// Maximum size of files that are read as a whole, bytes. Larger ones are rejected.
 const MAX_FILE: usize = 512 << 20;
@@ -99,7 +99,7 @@ struct Dump<'a> {
 impl Dump<'_> {
     fn path_or_dir(&mut self, path: &Path, metadata: &Metadata) -> io::Result<()> {
         if !metadata.is_dir() {
-            return self.file(path, FileKind::of(path));
+            return self.file(path, FileKind::from_path(path));
         }
         let mut files = Vec::new();
         for entry in path.read_dir()? {
@@ -110,7 +110,7 @@ impl Dump<'_> {
         }
         files.sort();
         for file in files {
-            let kind = FileKind::of(&file);
+            let kind = FileKind::from_path(&file);
             if kind != FileKind::Unknown {
                 self.file(&file, kind)?;
             }
@@ -318,7 +318,7 @@ fn content_of(path: &Path) -> Content {
         dir.strip_prefix(topic)
             .is_some_and(|rest| rest.starts_with('-'))
     };
-    if FileKind::of(path) == FileKind::MetadataSnapshot || belongs_to(CLUSTER_METADATA) {
+    if FileKind::from_path(path) == FileKind::MetadataSnapshot || belongs_to(CLUSTER_METADATA) {
         Content::Metadata
     } else if belongs_to(OFFSETS_TOPIC) {
         Content::Groups

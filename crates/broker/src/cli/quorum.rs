@@ -4,7 +4,7 @@ use ottla_cli::node_command::{ConfigArgs, OpenTransactions};
 use ottla_runtime::clock::{Clock, SystemClock};
 
 use super::Exit;
-use super::hand_over::run;
+use super::controller_migration::run;
 use crate::server::{Survivor, leave_quorum, recover_quorum};
 
 const WHEN_TO_ABORT: &str = "if any broker was restored from a backup of a running cluster";

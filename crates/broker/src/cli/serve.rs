@@ -10,25 +10,25 @@ use ottla_cli::exit::{Exit, fail};
 use ottla_cli::load;
 use ottla_cli::load::LoadedConfig;
 use ottla_cli::node_command::ServeArgs;
-use ottla_storage::LogDirError;
-use ottla_storage::log_dir::in_use;
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_replication::cluster::JoinError;
-use ottla_runtime::computation::{spawn, stalled_workers};
 use ottla_config::report::Verdict;
 use ottla_config::{BrokerConfig, HTTP_LISTENER};
 use ottla_controller::raft_log::MetadataLogError;
 use ottla_node::descriptors;
-use ottla_security::tls::SslContexts;
+use ottla_replication::cluster::JoinError;
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_runtime::computation::{spawn, stalled_workers};
 use ottla_runtime::shutdown::{Shutdown, Signals};
+use ottla_security::tls::SslContexts;
+use ottla_storage::LogDirError;
+use ottla_storage::log_dir::in_use;
 use ottla_telemetry::disk::advice_after_failed_write;
-use ottla_web::listener::{HttpContext, HttpServer, Site};
 use ottla_telemetry::{BrokerState, Telemetry, log};
+use ottla_web::listener::{HttpContext, HttpServer, Site};
 
 use super::ephemeral;
 use crate::banner::{Http, Started};
-use crate::{preflight, supervisor};
 use crate::server::{DataDirError, RunningBroker, StartError};
+use crate::{preflight, supervisor};
 
 /// How this process was started.
 #[derive(Clone, Copy)]
@@ -229,7 +229,7 @@ async fn serve(config: Arc<BrokerConfig>, launch: Launch, stop_with_stdin: bool)
     let http_shutdown = Shutdown::new();
     let certificates = match config
         .is_https()
-        .then(|| SslContexts::of_http(&config, &clock))
+        .then(|| SslContexts::for_http(&config, &clock))
         .transpose()
     {
         Ok(certificates) => certificates.map(Arc::new),
@@ -260,7 +260,7 @@ fn fail_to_listen(config: &BrokerConfig, reason: &str) -> Exit {
 async fn start_http(
     config: &Arc<BrokerConfig>,
     telemetry: &Arc<Telemetry>,
-site: &Arc<Site>,
+    site: &Arc<Site>,
     certificates: Option<Arc<SslContexts>>,
     shutdown: &Shutdown,
 ) -> Result<Option<Http>, String> {
@@ -283,7 +283,7 @@ site: &Arc<Site>,
         tracing::info!("the status page is at {}", http.status_page);
     }
     if let Some(certificates) = certificates
-        && let Some(context) = certificates.of_listener(HTTP_LISTENER)
+        && let Some(context) = certificates.for_listener(HTTP_LISTENER)
     {
         server = server.with_tls(Arc::new(move || context.server_config()));
         certificates.watch(shutdown);
@@ -294,7 +294,7 @@ site: &Arc<Site>,
         tracing::warn!("{warning}");
     }
     let context = HttpContext {
-site: Arc::clone(site),
+        site: Arc::clone(site),
         telemetry: Arc::clone(telemetry),
         config: Arc::clone(config),
     };
@@ -304,7 +304,7 @@ site: Arc::clone(site),
 
 async fn run_broker(
     config: Arc<BrokerConfig>,
-(telemetry, site): (Arc<Telemetry>, Arc<Site>),
+    (telemetry, site): (Arc<Telemetry>, Arc<Site>),
     clock: Arc<dyn Clock>,
     (shutdown, leaving): (Shutdown, Shutdown),
     signals: &Signals,
@@ -316,7 +316,7 @@ async fn run_broker(
         Arc::new(ottla_storage::OsFs),
         Arc::clone(&config),
         Arc::clone(&telemetry),
-site,
+        site,
         Arc::clone(&clock),
         shutdown.clone(),
     );

@@ -5,11 +5,11 @@
 
 use std::path::Path;
 
+use ottla_config::BrokerConfig;
+use ottla_replication::cluster::JoinError;
 use ottla_storage::fs::{Fs, write_atomically};
 use ottla_storage::log_dir::ACL_AUTHORIZER_FILE;
 use ottla_storage::meta_properties;
-use ottla_replication::cluster::JoinError;
-use ottla_config::BrokerConfig;
 
 use super::{DataDirError, StartError};
 

@@ -3,22 +3,22 @@
 //! The client sends nothing. It receives one line of JSON: the [`Image`], or an object with the `error`. The image's
 //! files are kept until the client closes the connection.
 
-use std::{fs, io};
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
+use ottla_controller::voter::replica::Replica;
+use ottla_node::broker::Broker;
+use ottla_runtime::computation::spawn;
 use ottla_storage::Fs;
 use ottla_storage::backup::{Image, MetadataLogFiles, SocketPath, Staging};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Mutex, watch};
-use ottla_node::broker::Broker;
-use ottla_runtime::computation::spawn;
-use ottla_controller::voter::replica::Replica;
 
 /// How long a backup waits for another one to end.
 const TURN_LIMIT: Duration = Duration::from_secs(1);

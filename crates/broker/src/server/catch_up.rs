@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use ottla_protocol::ids::BrokerId;
-use ottla_node::broker::Broker;
 use ottla_metadata::image::{MetadataImage, PartitionRegistration};
+use ottla_node::broker::Broker;
+use ottla_protocol::ids::BrokerId;
 
 /// Registers the check of `/readyz?caught-up`.
 pub(super) fn register(broker: &Broker) {

@@ -6,22 +6,22 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ottla_config::{key_name, BrokerConfig, Origin};
-use ottla_protocol::ids::{Timestamp, TopicId};
-use ottla_storage::backup::restored;
-use ottla_storage::fs::Fs;
-use ottla_storage::inspect::FileKind;
-use ottla_storage::log_dir::{LogDir, LogDirError};
-use ottla_storage::meta_properties::{MetaProperties, MetaPropertiesError};
-use uuid::Uuid;
 use ottla_config::environment::NEW_CLUSTER_ID;
+use ottla_config::{BrokerConfig, Origin, key_name};
 use ottla_metadata::format;
 use ottla_metadata::format::{FormatError, METADATA_DIR};
 use ottla_metadata::quorum::Identity;
 use ottla_metadata::random_id::new_id;
 use ottla_metadata::record::control::VoterEndpoint;
 use ottla_metadata::record::{MetadataRecord, MetadataVersion, UserScramCredentialRecord};
+use ottla_protocol::ids::{Timestamp, TopicId};
 use ottla_security::sasl::scram::credential;
+use ottla_storage::backup::restored;
+use ottla_storage::fs::Fs;
+use ottla_storage::inspect::FileKind;
+use ottla_storage::log_dir::{LogDir, LogDirError};
+use ottla_storage::meta_properties::{MetaProperties, MetaPropertiesError};
+use uuid::Uuid;
 
 use super::acl_authorizer;
 
@@ -464,7 +464,7 @@ pub(super) fn has_segments(fs: &dyn Fs, dir: &Path) -> Result<bool, DataDirError
         }
         Ok(names) => names,
     };
-    let is_segment = |name: &str| matches!(FileKind::of(Path::new(name)), FileKind::Log(_));
+    let is_segment = |name: &str| matches!(FileKind::from_path(Path::new(name)), FileKind::Log(_));
     Ok(names.iter().any(|entry| is_segment(&entry.name)))
 }
 
@@ -541,7 +541,7 @@ fn format_dir(
             // The users of the configuration come first, so that those of `ottla format` replace them.
             new_cluster
                 .credentials
-                .splice(..0, credential::of_first_users(config));
+                .splice(..0, credential::first_user_credentials(config));
         }
         let written = format::format(fs, &path, &identity, &new_cluster.records(), now);
         written.map_err(|error: FormatError| failed(error.to_string()))?;

@@ -7,7 +7,7 @@ use ottla_node::broker::Broker;
 use ottla_replication::cluster::{DirectoryStates, ReadDirectories};
 
 /// Reads the states of `broker`'s directories.
-pub(super) fn of(broker: &Broker) -> ReadDirectories {
+pub(super) fn directory_reader(broker: &Broker) -> ReadDirectories {
     // Weak, because the heartbeats end after the partitions.
     let partitions = Arc::downgrade(&broker.parts().partitions);
     Arc::new(move || {

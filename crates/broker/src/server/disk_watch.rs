@@ -5,21 +5,21 @@
 //! locks of the logs. So it asks to be fenced, and closes the connections of its clients from outside. The threads here
 //! share no lock with the logs, and need no worker of the runtime.
 
-use std::{io, thread};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
+use std::{io, thread};
 
-use ottla_config::key_name;
-use ottla_storage::fs::{File, Fs, OpenMode, write_all_at};
-use ottla_node::broker::Broker;
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_replication::cluster::Membership;
 use ottla_config::dynamic::broker_number;
-use ottla_storage::lock::lock;
+use ottla_config::key_name;
 use ottla_network::NetworkResources;
+use ottla_node::broker::Broker;
 use ottla_partition::disk_health::{Ailment, DiskHealth, DiskLimits};
+use ottla_replication::cluster::Membership;
+use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_runtime::shutdown::Shutdown;
+use ottla_storage::fs::{File, Fs, OpenMode, write_all_at};
+use ottla_storage::lock::lock;
 use ottla_telemetry::events::{Action, NewEvent};
 
 /// The file has this name only for a moment.

@@ -6,23 +6,23 @@
 use std::io;
 use std::sync::{Arc, Mutex};
 
-use ottla_storage::fs::Fs;
-use ottla_node::client_usage::ClientUsage;
-use ottla_runtime::clock::{Clock, SystemClock};
+use embedded_controller::{failed, limits, replay};
 use ottla_config::BrokerConfig;
-use ottla_metadata::format::METADATA_DIR;
-use ottla_metadata::quorum::Identity;
 use ottla_controller::raft_log::LogReplay;
 use ottla_controller::voter::replica::DataDirectories;
 use ottla_controller::voter::voter_state::VoterState;
-use ottla_security::tls::SslContexts;
+use ottla_metadata::format::METADATA_DIR;
+use ottla_metadata::quorum::Identity;
+use ottla_node::client_usage::ClientUsage;
+use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_runtime::shutdown::Shutdown;
+use ottla_security::tls::SslContexts;
+use ottla_storage::fs::Fs;
 use ottla_telemetry::Telemetry;
-use embedded_controller::{failed, limits, replay};
 
-use super::{formation, StartError, check_settings, embedded_controller};
 use super::formation::Formation;
 use super::opening::Opening;
+use super::{StartError, check_settings, embedded_controller, formation};
 use copy_fs::CopyFs;
 
 mod copy_fs;
@@ -30,7 +30,7 @@ mod copy_fs;
 /// Returns the error with which a start on the formatted data directories of `config` would end.
 pub(crate) async fn dry_run(config: &Arc<BrokerConfig>) -> Result<(), StartError> {
     let dirs = [config.log_dirs(), vec![config.metadata_log_dir()]].concat();
-    let copy = CopyFs::of(&dirs).map_err(|error| {
+    let copy = CopyFs::from_dirs(&dirs).map_err(|error| {
         io::Error::other(format!(
             "its metadata cannot be copied for a dry run: {error}. Run this command as the user that runs Kafka, with \
              TMPDIR set to a directory that has room for two copies of {METADATA_DIR}"
@@ -39,7 +39,7 @@ pub(crate) async fn dry_run(config: &Arc<BrokerConfig>) -> Result<(), StartError
     let fs: Arc<dyn Fs> = Arc::new(copy);
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let opening = Opening {
-site: &Arc::default(),
+        site: &Arc::default(),
         fs: &fs,
         config,
         clock: &clock,

@@ -4,24 +4,24 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use ottla_protocol::ids::{Offset, Timestamp};
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::BrokerRegistrationRequest;
-use ottla_protocol::messages::broker_registration_request::{Feature, Listener};
-use ottla_storage::backup::restored;
-use ottla_storage::fs::Fs;
-use ottla_runtime::clock::Clock;
-use ottla_replication::cluster::JoinError;
 use ottla_config::{BrokerConfig, Endpoint, SecurityProtocol};
-use ottla_metadata::features::supported_features;
 use ottla_controller::embedded::EmbeddedController;
+use ottla_controller::raft_log::{LogReplay, MetadataLog, MetadataLogConfig};
+use ottla_metadata::features::supported_features;
 use ottla_metadata::format::{METADATA_DIR, activation_records, read_bootstrap};
 use ottla_metadata::image::{MetadataImage, MetadataProvenance};
 use ottla_metadata::loader::MetadataLoader;
 use ottla_metadata::quorum::Identity;
-use ottla_controller::raft_log::{LogReplay, MetadataLog, MetadataLogConfig};
 use ottla_metadata::record::MetadataRecord;
 use ottla_metadata::{incarnation, kafka_release, replication_settings};
+use ottla_protocol::ids::{Offset, Timestamp};
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::BrokerRegistrationRequest;
+use ottla_protocol::messages::broker_registration_request::{Feature, Listener};
+use ottla_replication::cluster::JoinError;
+use ottla_runtime::clock::Clock;
+use ottla_storage::backup::restored;
+use ottla_storage::fs::Fs;
 
 use super::StartError;
 use super::data_dirs::{DataDirs, NewCluster};
@@ -45,7 +45,7 @@ pub(super) fn open(
     let (mut loader, mut bootstrap) = replay(&mut log, config, now)?;
     check_supported(loader.latest())?;
     if loader.open_transaction().is_none() && has_changed_dirs(&**fs, &log, dirs)? {
-        let log_of_new_dir = log.hand_over(identity.voters(), loader.latest().to_records());
+        let log_of_new_dir = log.migrate(identity.voters(), loader.latest().to_records());
         log_of_new_dir.complete(now).map_err(failed)?;
         log = open_log()?;
         (loader, bootstrap) = replay(&mut log, config, now)?;

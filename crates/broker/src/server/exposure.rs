@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use ottla_config::{key_name, BrokerConfig, SecurityProtocol, Value};
+use ottla_config::{BrokerConfig, SecurityProtocol, Value, key_name};
 
 /// A bound listener.
 #[derive(Clone, Copy, Debug)]

@@ -5,26 +5,28 @@ use std::io;
 use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
 use std::sync::{Arc, Mutex};
 
-use ottla_protocol::ids::LeaderEpoch;
-use ottla_quorum::KafkaLog;
-use ottla_storage::backup::restored;
-use ottla_storage::fs::Fs;
-use ottla_runtime::clock::Clock;
-use ottla_replication::cluster::JoinError;
-use ottla_runtime::computation::spawn;
 use ottla_config::BrokerConfig;
-use ottla_storage::lock::lock;
-use ottla_metadata::format::METADATA_DIR;
 use ottla_controller::raft_log::MetadataLogError;
 use ottla_controller::raft_log::voter_log::{io_error, kind_of};
-use ottla_metadata::record::control::VoterEndpoint;
-use ottla_metadata::snapshot::SnapshotId;
 use ottla_controller::voter::replica::DataDirectories;
 use ottla_controller::voter::voter_state::VoterState;
+use ottla_metadata::format::METADATA_DIR;
+use ottla_metadata::record::control::VoterEndpoint;
+use ottla_metadata::snapshot::SnapshotId;
+use ottla_protocol::ids::LeaderEpoch;
+use ottla_quorum::KafkaLog;
+use ottla_replication::cluster::JoinError;
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
+use ottla_storage::backup::restored;
+use ottla_storage::fs::Fs;
+use ottla_storage::lock::lock;
 
+use super::controller_migration::stale_raft_files::RaftFiles;
+use super::controller_migration::{
+    ControllerMigrationError, in_trash, remove_raft_files, take_over,
+};
 use super::data_dirs::{DataDirError, DataDirs, NewCluster};
-use super::hand_over::stale_raft_files::RaftFiles;
-use super::hand_over::{HandOverError, in_trash, remove_raft_files, take_over};
 use super::{StartError, embedded_controller, last_cluster};
 
 /// Holds the directories until the broker takes them, which it does only after the cluster has formed.
@@ -154,7 +156,8 @@ pub(super) fn lock_dirs(
     let dir = config.metadata_log_dir();
     let files = ottla_quorum::inspect(Arc::clone(fs), &dir.join(METADATA_DIR));
     let files = files.map_err(embedded_controller::failed)?;
-    let raft_files = RaftFiles::of(fs, config, clock.now()).map_err(HandOverError::at_start)?;
+    let raft_files =
+        RaftFiles::find(fs, config, clock.now()).map_err(ControllerMigrationError::at_start)?;
     let is_stale = raft_files == RaftFiles::Stale;
     if let Some(group) = files.and_then(|files| files.group).filter(|_| !is_stale) {
         if dirs.is_new() && config.log_dirs().contains(&dir) {
@@ -165,7 +168,7 @@ pub(super) fn lock_dirs(
         return Ok((dirs, None));
     }
     let kafka_log = take_over::kafka_log(fs, config, &dirs, clock.now());
-    let kafka_log = kafka_log.map_err(HandOverError::at_start)?;
+    let kafka_log = kafka_log.map_err(ControllerMigrationError::at_start)?;
     if is_stale {
         tracing::warn!(
             "Apache Kafka has continued the metadata log, so the old Raft files are discarded"
@@ -173,7 +176,8 @@ pub(super) fn lock_dirs(
     }
     // A take-over has replaced them already. A sole voter needs none, and founds its quorum again.
     if is_stale && kafka_log.is_none() {
-        remove_raft_files(&**fs, &dir.join(METADATA_DIR)).map_err(HandOverError::at_start)?;
+        remove_raft_files(&**fs, &dir.join(METADATA_DIR))
+            .map_err(ControllerMigrationError::at_start)?;
     }
     Ok((dirs, kafka_log))
 }

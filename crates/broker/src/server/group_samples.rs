@@ -7,15 +7,15 @@
 
 use std::sync::{Arc, Mutex, Weak};
 
-use tokio::runtime::Handle;
-use ottla_node::broker::Broker;
-use ottla_runtime::computation::spawn;
 use ottla_coordinator::group::coordinator::GroupCoordinator;
 use ottla_coordinator::group::lag::{GroupLags, Leaders, sample_shards};
 use ottla_coordinator::group::sample::{Counts, GroupView, ShardSample};
+use ottla_node::broker::Broker;
+use ottla_runtime::computation::spawn;
 use ottla_storage::lock::lock;
 use ottla_telemetry::sample::group::{GroupTotals, OffsetSample, write_group, write_sums};
 use ottla_telemetry::{Collect, Name, Page};
+use tokio::runtime::Handle;
 
 /// Collects group metrics at each scrape, on a thread that may block.
 pub(super) struct GroupSamples {
@@ -118,7 +118,7 @@ fn write_samples(group: &GroupView, is_detailed: bool, lags: &mut GroupLags<'_>,
         .offsets
         .iter()
         .filter_map(|(topic, index, committed)| {
-            let lag = lags.of(&group.id, topic, *index, *committed);
+            let lag = lags.partition_lag(&group.id, topic, *index, *committed);
             if lag.is_none() && !lags.exists(topic, *index) {
                 return None;
             }

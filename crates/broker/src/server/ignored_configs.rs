@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use ottla_protocol::ids::BrokerId;
 use ottla_config::dynamic::why_ignored;
 use ottla_metadata::delta::MetadataDelta;
 use ottla_metadata::image::{ConfigResource, MetadataImage};
 use ottla_metadata::metadata_publisher::MetadataPublisher;
+use ottla_protocol::ids::BrokerId;
 
 /// Watches the configs of this broker, and those for all brokers.
 pub(super) struct IgnoredConfigs(pub(super) BrokerId);

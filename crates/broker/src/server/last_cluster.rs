@@ -6,12 +6,12 @@
 //! Each metadata directory has a file in [`BrokerConfig::state_dir`], with its cluster id and its path.
 
 use std::cmp::Reverse;
-use std::{fs, io};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use crc_fast::{CrcAlgorithm, checksum};
-use ottla_storage::fs::{OsFs, write_atomically};
 use ottla_config::BrokerConfig;
+use ottla_storage::fs::{OsFs, write_atomically};
 
 use super::data_dirs::{DataDirError, DataDirs};
 

@@ -8,15 +8,15 @@ use std::sync::{Arc, Mutex, Weak, mpsc};
 use std::thread;
 use std::time::Duration;
 
+use ottla_controller::size_limit;
 use ottla_node::broker::producer_limit::count_producers;
 use ottla_node::broker::{Broker, Role};
 use ottla_storage::lock::lock;
-use ottla_controller::size_limit;
 use ottla_telemetry::problem::Problems;
 use ottla_telemetry::{Collect, LimitUsage, Page};
 
 /// How long a scrape waits for a measurement.
-const PATIENCE: Duration = Duration::from_millis(250);
+const TIMEOUT: Duration = Duration::from_millis(250);
 /// After a measurement, the next one waits this many times as long as it took.
 const PAUSE_FACTOR: u32 = 20;
 
@@ -80,7 +80,7 @@ impl LimitSamples {
             .name("limits".to_owned())
             .spawn(measure)
         {
-            Ok(_) => is_done.recv_timeout(PATIENCE).unwrap_or_default(),
+            Ok(_) => is_done.recv_timeout(TIMEOUT).unwrap_or_default(),
             Err(_) => lock(&self.latest).next = now,
         }
     }

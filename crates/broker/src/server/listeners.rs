@@ -7,9 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::net::lookup_host;
-use ottla_node::broker::Broker;
-use ottla_runtime::computation::spawn;
 use ottla_config::schema_registry::{KEY, MODEL_KEY};
 use ottla_config::{BrokerConfig, Endpoint, SecurityProtocol};
 use ottla_network::cold_read::ColdReads;
@@ -18,10 +15,13 @@ use ottla_network::handshakes::Handshakes;
 use ottla_network::listener::Listener;
 use ottla_network::transport::tls::support::KernelTls;
 use ottla_network::{NetworkLimits, NetworkResources};
-use ottla_web::schema_registry::BoundRegistry;
+use ottla_node::broker::Broker;
+use ottla_runtime::computation::spawn;
 use ottla_security::sasl::oauthbearer::SigningKeys;
 use ottla_security::tls::SslContexts;
 use ottla_telemetry::Telemetry;
+use ottla_web::schema_registry::BoundRegistry;
+use tokio::net::lookup_host;
 
 use super::opening::Opening;
 use super::start_error::StartError;
@@ -72,7 +72,7 @@ pub(super) async fn bind_listeners(
         .open_listeners()
         .any(|listener| is_tls(listener.protocol))
     {
-        KernelTls::of_this_machine().log();
+        KernelTls::for_this_machine().log();
     }
     Ok((for_clients, for_brokers))
 }
@@ -181,7 +181,7 @@ pub(super) fn accept(
     for (listener, _) in listeners {
         let busy = broker.shutdown.busy();
         let (broker, network) = (Arc::clone(broker), Arc::clone(network));
-        let ssl = certificates.of_listener(listener.name());
+        let ssl = certificates.for_listener(listener.name());
         spawn::task(async move {
             listener.run(broker, network, ssl).await;
             drop(busy);

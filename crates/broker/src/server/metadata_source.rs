@@ -3,30 +3,30 @@
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use ottla_protocol::messages::BrokerRegistrationRequest;
-use ottla_storage::backup::MetadataLogFiles;
-use tokio::sync::mpsc::Receiver;
 use ottla_client::{Brokers, ClientConfig};
-use ottla_replication::cluster::{ClusterMember, JoinError, Joining, Membership, find_cluster_id};
+use ottla_controller::embedded::EmbeddedController;
+use ottla_controller::raft_log::MetadataLog;
+use ottla_controller::server::ControllerServer;
+use ottla_controller::voter::voter_state::VoterState;
 use ottla_coordinator::transaction::other_brokers::OtherBrokers;
 use ottla_metadata::broker_epoch::BrokerEpoch;
 use ottla_metadata::cache::MetadataCache;
 use ottla_metadata::controller_client::ControllerCall;
-use ottla_controller::server::ControllerServer;
-use ottla_controller::embedded::EmbeddedController;
 use ottla_metadata::error::MetadataError;
 use ottla_metadata::format::METADATA_DIR;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::metadata_publisher::MetadataPublisher;
-use ottla_controller::raft_log::MetadataLog;
-use ottla_controller::voter::voter_state::VoterState;
+use ottla_protocol::messages::BrokerRegistrationRequest;
+use ottla_replication::cluster::{ClusterMember, JoinError, Joining, Membership, find_cluster_id};
 use ottla_security::tls::SslContexts;
+use ottla_storage::backup::MetadataLogFiles;
+use tokio::sync::mpsc::Receiver;
 
-use super::{StartError, embedded_controller};
 use super::data_dirs::{DataDirError, DataDirs, NewCluster};
 use super::embedded_controller::limits;
 use super::node_links::Target;
 use super::opening::Opening;
+use super::{StartError, embedded_controller};
 
 /// The source of the cluster metadata. Both kinds offer the same: an image to start the parts of the broker with, then
 /// changes for them, and a mailbox for what the controller decides.
@@ -124,7 +124,7 @@ impl Opening<'_> {
         Ok(Some(OtherBrokers {
             node_id: self.config.node_id(),
             metadata: Arc::clone(metadata),
-            brokers: Arc::new(brokers.of_cluster(member.cluster_id())),
+            brokers: Arc::new(brokers.with_cluster_id(member.cluster_id())),
         }))
     }
 }

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use tokio::runtime::Handle;
 use ottla_client::ClientConfig;
-use ottla_runtime::computation::spawn;
 use ottla_config::{BrokerConfig, Endpoint};
 use ottla_metadata::cache::MetadataCache;
+use ottla_runtime::computation::spawn;
+use ottla_runtime::shutdown::Shutdown;
 use ottla_security::tls::{ClientTls, OtherNodes, SslContexts};
 use ottla_security::{Authorizer, Principal};
-use ottla_runtime::shutdown::Shutdown;
 use ottla_telemetry::problem::node_refusals::{Link, Node};
+use tokio::runtime::Handle;
 
 use super::opening::Opening;
 

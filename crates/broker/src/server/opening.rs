@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use ottla_storage::fs::Fs;
+use ottla_config::BrokerConfig;
 use ottla_node::client_usage::ClientUsage;
 use ottla_runtime::clock::Clock;
-use ottla_config::BrokerConfig;
 use ottla_runtime::shutdown::Shutdown;
+use ottla_storage::fs::Fs;
 use ottla_telemetry::Telemetry;
 use ottla_web::listener::Site;
 

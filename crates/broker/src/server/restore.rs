@@ -1,7 +1,7 @@
 //! The first start on a restored backup, before any client is served.
 //!
 //! Clients that outlive a restore remember what the backup does not have. Producer ids and leader epochs therefore jump
-//! ahead (`metadata/controller/restore.rs`), every transactional producer is fenced (`transactions`), and every group
+//! ahead (`metadata/restore.rs`), every transactional producer is fenced (`transactions`), and every group
 //! loses its members (`groups`). All of it is written as ordinary records, which Apache Kafka reads as well. Each step can be
 //! repeated, and the directories stay marked as a backup until all are on disk.
 
@@ -9,18 +9,18 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use ottla_protocol::ids::{PartitionIndex, ProducerId, Timestamp, TopicPartition};
-use ottla_protocol::record::builder::BatchBuilder;
-use ottla_storage::append::AppendOrigin;
-use ottla_storage::backup::{read_only_tier, restored};
+use ottla_config::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_coordinator::loader;
 use ottla_coordinator::record::CoordinatorRecord;
 use ottla_coordinator::shard::{RecordOrigin, Shard};
 use ottla_metadata::restore;
-use ottla_config::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_partition::Partition;
 use ottla_partition::decompressed_limit::DecompressedLimit;
 use ottla_partition::manager::PartitionManager;
+use ottla_protocol::ids::{PartitionIndex, ProducerId, Timestamp, TopicPartition};
+use ottla_protocol::record::builder::BatchBuilder;
+use ottla_storage::append::AppendOrigin;
+use ottla_storage::backup::{read_only_tier, restored};
 
 use super::StartError;
 use super::data_dirs::DataDirs;
@@ -141,7 +141,7 @@ impl<'a> Restore<'a> {
             let changed = partition.and_then(|partition| {
                 change(&ShardLog {
                     partition,
-                    max_content: DecompressedLimit::new(&self.opening.config.ottla).of_stored(),
+                    max_content: DecompressedLimit::new(&self.opening.config.ottla).for_stored(),
                     now: self.opening.clock.now(),
                 })?;
                 let log = partitions.logs().get(&id).ok_or(io::ErrorKind::NotFound)?;

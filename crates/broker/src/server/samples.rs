@@ -2,20 +2,23 @@
 
 use std::sync::{Arc, Weak};
 
-use ottla_protocol::ids::BrokerId;
-use ottla_quorum::Phase;
-use ottla_node::broker::{Broker, Role};
+use ottla_controller::server::ControllerServer;
 use ottla_metadata::cache::MetadataCache;
 use ottla_metadata::features::uncounted_replicas;
-use ottla_controller::server::ControllerServer;
 use ottla_metadata::image::{ClusterImage, MetadataImage, PartitionRegistration};
+use ottla_node::broker::{Broker, Role};
 use ottla_partition::Partition;
 use ottla_partition::manager::PartitionManager;
 use ottla_partition::topic::Topic;
+use ottla_protocol::ids::BrokerId;
+use ottla_quorum::Phase;
 use ottla_security::tls::SslContexts;
 use ottla_telemetry::problem::{Problems, Purpose, outsider};
 use ottla_telemetry::rate::Rates;
-use ottla_telemetry::sample::{ControllerSample, LeaderSample, PartitionSample, PartitionTotals, QuorumSample, write_controller, write_no_voters, write_offline};
+use ottla_telemetry::sample::{
+    ControllerSample, LeaderSample, PartitionSample, PartitionTotals, QuorumSample,
+    write_controller, write_no_voters, write_offline,
+};
 use ottla_telemetry::{Collect, Name, Page};
 
 use super::election_metrics::UncleanElections;

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use ottla_config::BrokerConfig;
+use ottla_replication::cluster::JoinError;
 use ottla_storage::fs::Fs;
 use tokio::net::lookup_host;
 use tokio::time::{sleep, timeout};
-use ottla_replication::cluster::JoinError;
-use ottla_config::BrokerConfig;
 
 use super::StartError;
 use super::data_dirs::DataDirs;

@@ -2,9 +2,9 @@
 
 use std::io;
 
-use ottla_replication::cluster::JoinError;
 use ottla_config::Endpoint;
 use ottla_metadata::error::MetadataError;
+use ottla_replication::cluster::JoinError;
 use ottla_security::sasl::oauthbearer::JwksError;
 use ottla_security::tls::SslError;
 

@@ -4,54 +4,56 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ottla_storage::backup::MetadataLogFiles;
-use tokio::sync::mpsc::Receiver;
-use ottla_node::broker::first_batches::FirstBatches;
-use ottla_node::broker::producer_limit::ProducerLimit;
-use ottla_node::broker::{Broker, BrokerParts, Role};
 use ottla_client::schema_decoder::SchemaSource;
 use ottla_client::{Brokers, ClientConfig};
 use ottla_coordinator::group::coordinator::GroupCoordinator;
 use ottla_coordinator::group::lag::Leaders;
 use ottla_coordinator::share;
 use ottla_coordinator::share::coordinator::ShareCoordinator;
-use ottla_coordinator::transaction::coordinator::{Dependencies, TransactionCoordinator, transaction_config};
+use ottla_coordinator::share_partition::share_partition_manager;
+use ottla_coordinator::share_partition::share_partition_manager::SharePartitionManager;
+use ottla_coordinator::transaction::coordinator::{
+    Dependencies, TransactionCoordinator, transaction_config,
+};
 use ottla_coordinator::transaction::other_brokers::OtherBrokers;
 use ottla_metadata::broker_epoch::BrokerEpoch;
 use ottla_metadata::controller_client::{ControllerCall, ControllerClient};
 use ottla_metadata::metadata_publisher::MetadataPublisher;
 use ottla_metadata::replication_settings::overridden_min_isr;
 use ottla_metadata::service::MetadataService;
-use ottla_replication::mirror;
-use ottla_replication::mirror::Mirrors;
 use ottla_network::NetworkResources;
 use ottla_network::samples::NetworkSamples;
+use ottla_node::broker::first_batches::FirstBatches;
+use ottla_node::broker::producer_limit::ProducerLimit;
+use ottla_node::broker::{Broker, BrokerParts, Role};
 use ottla_partition::decompressed_limit::DecompressedLimit;
 use ottla_partition::fetch_session::cache::FetchSessionCache;
 use ottla_partition::manager::PartitionManager;
 use ottla_partition::quota::ClientQuotas;
+use ottla_replication::mirror;
+use ottla_replication::mirror::Mirrors;
 use ottla_replication::replica::fetcher_manager;
 use ottla_security::Authorizer;
 use ottla_security::sasl::oauthbearer::SigningKeys;
 use ottla_security::tls::SslContexts;
-use ottla_coordinator::share_partition::share_partition_manager;
-use ottla_coordinator::share_partition::share_partition_manager::SharePartitionManager;
-use ottla_web::status_page::Pages;
+use ottla_storage::backup::MetadataLogFiles;
 use ottla_telemetry::BrokerState;
+use ottla_web::status_page::Pages;
+use tokio::sync::mpsc::Receiver;
 
 use super::election_metrics::UncleanElections;
 use super::group_samples::GroupSamples;
 use super::ignored_configs::IgnoredConfigs;
 use super::limit_samples::LimitSamples;
-use super::{listeners, StartError, embedded_controller, scram_users};
 use super::listeners::BoundAddress;
 use super::metadata_source::MetadataSource;
 use super::opening::Opening;
 use super::restore::Restore;
 use super::samples::BrokerSamples;
 use super::voter::RunningVoter;
-use crate::banner::local_address;
 use super::web_host::WebHost;
+use super::{StartError, embedded_controller, listeners, scram_users};
+use crate::banner::local_address;
 
 const LOG_TARGET: &str = "ottla_broker::server";
 
@@ -145,7 +147,7 @@ pub(super) fn assemble(
     let groups = Arc::new(
         GroupCoordinator::new(
             config,
-            DecompressedLimit::new(&config.ottla).of_stored(),
+            DecompressedLimit::new(&config.ottla).for_stored(),
             source.image(),
             Arc::clone(partitions),
             Arc::clone(partitions.cluster_clock()) as _,
@@ -184,7 +186,7 @@ pub(super) fn assemble(
         shutdown: opening.shutdown.clone(),
     });
     let first_batches = Arc::new(FirstBatches::new(&metadata, source.image()));
-    let authorizer = Authorizer::of_node(config, Arc::clone(&metadata.cache));
+    let authorizer = Authorizer::for_node(config, Arc::clone(&metadata.cache));
     let broker = Broker {
         controller_versions: Default::default(),
         transactional_clients: Default::default(),
@@ -196,7 +198,7 @@ pub(super) fn assemble(
         role: Role::Broker(BrokerParts {
             producer_limit: Box::new(ProducerLimit::new(config)),
             schemas: Default::default(),
-            fetch_sessions: Arc::new(FetchSessionCache::of(config)),
+            fetch_sessions: Arc::new(FetchSessionCache::from_config(config)),
             partitions: Arc::clone(partitions),
             groups,
             leaders,
@@ -230,7 +232,7 @@ fn transaction_coordinator(
     TransactionCoordinator::new(
         Dependencies {
             config: Arc::new(transaction_config(&config.transactions)),
-            max_content: DecompressedLimit::new(&config.ottla).of_stored(),
+            max_content: DecompressedLimit::new(&config.ottla).for_stored(),
             write_timeout: Duration::from_millis(write_timeout_ms),
             metadata: Arc::clone(&metadata.cache),
             producer_ids: Arc::clone(&metadata.producer_ids),
@@ -252,7 +254,7 @@ fn share_groups(
     brokers: Option<Arc<Brokers>>,
 ) -> (Arc<ShareCoordinator>, Arc<SharePartitionManager>) {
     let coordinator = ShareCoordinator::new(share::coordinator::Dependencies {
-        max_content: DecompressedLimit::new(&opening.config.ottla).of_stored(),
+        max_content: DecompressedLimit::new(&opening.config.ottla).for_stored(),
         metadata: metadata.clone(),
         partitions: Arc::clone(partitions),
         clock: Arc::clone(opening.clock),
@@ -330,21 +332,24 @@ pub(super) fn start_monitoring(
     }
     telemetry.add(Arc::new(GroupSamples::new(broker)));
     telemetry.add(Arc::new(LimitSamples::new(broker)));
-    telemetry.add(Arc::new(NetworkSamples::of_broker(network)));
+    telemetry.add(Arc::new(NetworkSamples::for_broker(network)));
     telemetry.add(Arc::clone(&broker.quotas) as _);
     telemetry.add(Arc::clone(&broker.parts().fetch_sessions) as _);
     telemetry.add(Arc::new(Arc::downgrade(&broker.parts().share_partitions)));
     telemetry.add(Arc::clone(certificates) as _);
     let bound = addresses.iter();
-let host = WebHost { broker: Arc::downgrade(broker), network: Arc::downgrade(network) };
+    let host = WebHost {
+        broker: Arc::downgrade(broker),
+        network: Arc::downgrade(network),
+    };
     Pages::start(
         broker,
         others,
         to_controllers,
- Arc::new(host),
+        Arc::new(host),
         local_address(bound.map(|(_, address, protocol)| (*address, *protocol))),
         schemas,
-)
+    )
 }
 
 /// Start to fetch the partitions that `brokers` lead, and to send changes of the ISR to the controller.

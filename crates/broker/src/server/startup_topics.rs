@@ -5,14 +5,14 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ottla_config::startup_topics::{KEY, StartupTopic};
+use ottla_node::broker::Broker;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::CreateTopicsRequest;
-use tokio::sync::watch;
-use ottla_node::broker::Broker;
 use ottla_runtime::computation::spawn;
-use ottla_config::startup_topics::{KEY, StartupTopic};
 use ottla_storage::lock::lock;
 use ottla_telemetry::health::Verdict;
+use tokio::sync::watch;
 
 /// The pause after a failure that may pass.
 const PAUSE: Duration = Duration::from_millis(250);

@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use ottla_storage::fs::Fs;
-use ottla_runtime::clock::Clock;
 use ottla_config::BrokerConfig;
+use ottla_controller::voter::voter_state::VoterState;
 use ottla_metadata::format::METADATA_DIR;
 use ottla_metadata::record::{MAX_STRING_LEN, MetadataVersion};
-use ottla_controller::voter::voter_state::VoterState;
+use ottla_runtime::clock::Clock;
 use ottla_security::sasl::scram::credential;
+use ottla_storage::fs::Fs;
 
 use super::data_dirs::{DataDirs, NewCluster};
 use super::{StartError, embedded_controller};

@@ -4,51 +4,51 @@
 //! listeners, connection limits, quotas and certificates. It also has its own threads, so that clients cannot delay Raft.
 
 use std::collections::BTreeMap;
-use std::{io, thread};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use std::{io, thread};
 
-use ottla_config::{key_name, BrokerConfig, Endpoint};
-use ottla_protocol::ids::BrokerId;
-use ottla_quorum::{Contact, Elections, Peer, Phase, Problem, Settings, State, TransferError};
-use ottla_storage::backup::restored;
-use ottla_storage::fs::Fs;
-use tokio::runtime::{Handle, Runtime};
-use tokio::time::{sleep, timeout};
-use ottla_node::broker::{Broker, Role};
 use ottla_client::ClientConfig;
-use ottla_replication::cluster::{JoinError, RaftTransport};
-use ottla_runtime::computation::spawn;
-use ottla_node::housekeeping;
-use ottla_storage::lock::lock;
+use ottla_config::{BrokerConfig, Endpoint, key_name};
+use ottla_controller::server::ControllerServer;
+use ottla_controller::voter::details::VoterDetails;
+use ottla_controller::voter::replica;
+use ottla_controller::voter::replica::Replica;
 use ottla_metadata::broker_epoch::BrokerEpoch;
 use ottla_metadata::controller_client::ControllerClient;
-use ottla_controller::server::ControllerServer;
 use ottla_metadata::format::METADATA_DIR;
 use ottla_metadata::metadata_publisher::MetadataPublisher;
 use ottla_metadata::record::ControllerEndpoint;
 use ottla_metadata::service::MetadataService;
-use ottla_controller::voter::details::VoterDetails;
-use ottla_controller::voter::replica;
-use ottla_controller::voter::replica::Replica;
 use ottla_network::samples::NetworkSamples;
+use ottla_node::broker::{Broker, Role};
+use ottla_node::housekeeping;
 use ottla_partition::quota::ClientQuotas;
+use ottla_protocol::ids::BrokerId;
+use ottla_quorum::{Contact, Elections, Peer, Phase, Problem, Settings, State, TransferError};
+use ottla_replication::cluster::{JoinError, RaftTransport};
+use ottla_runtime::computation::spawn;
+use ottla_runtime::shutdown::Shutdown;
 use ottla_security::Authorizer;
 use ottla_security::tls::SslContexts;
-use ottla_runtime::shutdown::Shutdown;
+use ottla_storage::backup::restored;
+use ottla_storage::fs::Fs;
+use ottla_storage::lock::lock;
 use ottla_telemetry::problem::Severity;
+use tokio::runtime::{Handle, Runtime};
+use tokio::time::{sleep, timeout};
 
+use super::controller_migration::take_over;
 use super::data_dirs::DataDirs;
 use super::election_metrics::UncleanElections;
 use super::embedded_controller::{advertised, failed, limits};
-use super::{formation, StartError, listeners};
 use super::formation::{Formation, SharedDirs};
-use super::hand_over::take_over;
 use super::limit_samples::LimitSamples;
 use super::listeners::{BoundAddress, BoundListeners, bound_addresses};
 use super::node_links::Target;
 use super::opening::Opening;
 use super::samples::{BrokerSamples, CertificateProblems, Outsider, Unattached};
+use super::{StartError, formation, listeners};
 
 /// Threads for the connections and for Raft. One can decode a large entry while the other answers heartbeats.
 const WORKERS: usize = 2;
@@ -114,14 +114,14 @@ impl RunningVoter {
         let details =
             VoterDetails::own(dirs.identity().directory_id, endpoints(config, &addresses))
                 .configured(config);
-        let certificates = SslContexts::of_controllers(config, clock);
+        let certificates = SslContexts::for_controllers(config, clock);
         let certificates = certificates.map_err(|(name, error)| StartError::Ssl { name, error })?;
         let certificates = Arc::new(certificates);
         let signing_keys = listeners::signing_keys(config)?;
         let client = ClientConfig::for_controllers(config, &BTreeMap::new());
         let client = client.map_err(|error| JoinError::Config(error.to_string()))?;
         let network = listeners::network_resources(config, opening.telemetry, signing_keys)?;
-        (opening.telemetry).add(Arc::new(NetworkSamples::of_controller(&network)));
+        (opening.telemetry).add(Arc::new(NetworkSamples::for_controller(&network)));
         (opening.telemetry).add(Arc::new(CertificateProblems(Arc::clone(&certificates))));
         let quotas = Arc::new(ClientQuotas::new(&config.quotas, Arc::clone(clock)));
         let elections = Arc::new(UncleanElections::default());
@@ -180,7 +180,7 @@ impl RunningVoter {
             Arc::clone(&opening.telemetry.events),
         );
         run_controller(&handle, controller, stop.clone())?;
-        let authorizer = Authorizer::of_node(config, Arc::clone(&cache));
+        let authorizer = Authorizer::for_node(config, Arc::clone(&cache));
         // The server has the cluster id, once there is one.
         let (no_id, no_epoch) = (Arc::default(), BrokerEpoch::default());
         let handlers = Arc::new(Broker {

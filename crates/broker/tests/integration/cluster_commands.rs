@@ -11,7 +11,9 @@ use ottla_client::{Client, ClientConfig};
 use ottla_config::Endpoint;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 
 use crate::support;
 
@@ -101,16 +103,16 @@ struct Running {
 }
 
 impl Running {
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
     fn prints(&self, expected: &str) {
-        let line = self.output.recv_timeout(Self::PATIENCE);
+        let line = self.output.recv_timeout(Self::TIMEOUT);
         let errors = || self.errors.try_iter().collect::<Vec<_>>();
         assert_eq!(line.as_deref(), Ok(expected), "{:?}", errors());
     }
 
     fn says(&self, words: &str) {
-        let line = self.errors.recv_timeout(Self::PATIENCE).unwrap();
+        let line = self.errors.recv_timeout(Self::TIMEOUT).unwrap();
         assert!(line.contains(words), "{line}");
     }
 }
@@ -269,7 +271,7 @@ fn following_notices_topics_and_partitions_that_come_and_go() {
     for by_name in [0, 2] {
         while !readers[by_name]
             .errors
-            .recv_timeout(Running::PATIENCE)
+            .recv_timeout(Running::TIMEOUT)
             .unwrap()
             .contains("waiting until")
         {}
@@ -285,7 +287,7 @@ fn a_command_says_which_address_it_cannot_reach() {
         let advertised = format!("advertised.listeners=PLAINTEXT://{address}");
         let broker = Broker::start_with(&["--override", &advertised], Stdio::inherit());
         let produce = broker.follow("produce t");
-        let line = produce.errors.recv_timeout(Running::PATIENCE).unwrap();
+        let line = produce.errors.recv_timeout(Running::TIMEOUT).unwrap();
         assert!(
             line.contains("still trying")
                 && line.contains(address)

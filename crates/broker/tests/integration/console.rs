@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ottla_broker::server::RunningBroker;
+use ottla_config::BrokerConfig;
+use ottla_runtime::shutdown::Shutdown;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
-use ottla_config::BrokerConfig;
-use ottla_broker::server::RunningBroker;
-use ottla_runtime::shutdown::Shutdown;
 
 use ottla_web::console::MAX_FORM_BYTES;
 use ottla_web::console::action::Guard;
@@ -71,7 +71,7 @@ impl Site {
             broker.loaded().await;
             let url = server.issue_token(&config).unwrap();
             let context = HttpContext {
-site: Arc::clone(broker.site()),
+                site: Arc::clone(broker.site()),
                 telemetry: Arc::clone(broker.telemetry()),
                 config: Arc::new(config),
             };

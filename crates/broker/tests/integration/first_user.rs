@@ -5,8 +5,8 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Stdio;
 
-use ottla_config::BrokerConfig;
 use ottla_broker::server::RunningBroker;
+use ottla_config::BrokerConfig;
 
 use crate::support;
 

@@ -7,12 +7,17 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
-use ottla_metadata::dump::dump;
-use ottla_metadata::format::{BOOTSTRAP_FILE, METADATA_DIR, activation_records, feature_records, format, read_bootstrap};
-use ottla_metadata::quorum::Identity;
 use ottla_controller::raft_log::{LogReplay, MetadataLogConfig};
+use ottla_metadata::dump::dump;
+use ottla_metadata::format::{
+    BOOTSTRAP_FILE, METADATA_DIR, activation_records, feature_records, format, read_bootstrap,
+};
+use ottla_metadata::quorum::Identity;
 use ottla_metadata::record::control::VoterEndpoint;
-use ottla_metadata::record::{BrokerEndpoint, ConfigRecord, MetadataRecord, MetadataVersion, PartitionRecord, RegisterBrokerRecord, Secret, TopicRecord, UserScramCredentialRecord};
+use ottla_metadata::record::{
+    BrokerEndpoint, ConfigRecord, MetadataRecord, MetadataVersion, PartitionRecord,
+    RegisterBrokerRecord, Secret, TopicRecord, UserScramCredentialRecord,
+};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, Timestamp, TopicId};
 use ottla_storage::fs::{Fs, OsFs};
 use serde_json::Value;

@@ -7,22 +7,32 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_protocol::api as wire;
 use ottla_protocol::declared::share_fetch;
 use ottla_protocol::declared::share_fetch::ShareFetchRequest;
 use ottla_protocol::declared::share_group_heartbeat::ShareGroupHeartbeatRequest;
-use ottla_protocol::declared::streams_group_heartbeat::{StreamsGroupHeartbeatRequest, Subtopology, Topology};
+use ottla_protocol::declared::streams_group_heartbeat::{
+    StreamsGroupHeartbeatRequest, Subtopology, Topology,
+};
 use ottla_protocol::ids::{ProducerEpoch, ProducerId, Sequence, Timestamp};
 use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
 use ottla_protocol::messages::create_acls_request::AclCreation;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use ottla_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, CreateAclsRequest, CreateTopicsRequest, DeleteTopicsRequest, FindCoordinatorRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest, JoinGroupRequest, OffsetCommitRequest, ProduceRequest};
+use ottla_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, CreateAclsRequest, CreateTopicsRequest, DeleteTopicsRequest,
+    FindCoordinatorRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest,
+    JoinGroupRequest, OffsetCommitRequest, ProduceRequest,
+};
 use ottla_protocol::record::BatchBuilder;
+use ottla_runtime::clock::{Clock, SystemClock};
 
 use crate::support;
 

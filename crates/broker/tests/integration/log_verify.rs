@@ -6,9 +6,9 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::time::Duration;
 
+use ottla_broker::server::{RunningBroker, StartError};
 use ottla_config::BrokerConfig;
 use ottla_metadata::record::DIRECTORY_UNASSIGNED;
-use ottla_broker::server::{RunningBroker, StartError};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::{CreateTopicsRequest, TopicName};

@@ -1,10 +1,10 @@
 //! Tests of the `ottla` binary and of the public interface, in one executable: each further one would be linked again.
 #![allow(clippy::unwrap_used, reason = "a test should fail at the first error")]
 
-mod console;
 mod cluster_commands;
 mod command_line;
 mod config_schema;
+mod console;
 mod ephemeral;
 mod first_user;
 mod format_options;

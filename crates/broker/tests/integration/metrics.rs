@@ -5,22 +5,30 @@ mod stock;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_config::BrokerConfig;
 use ottla_broker::server::RunningBroker;
-use ottla_telemetry::Telemetry;
-use ottla_telemetry::catalogue::CATALOGUE;
+use ottla_config::BrokerConfig;
 use ottla_protocol::api as wire;
 use ottla_protocol::compression::Codec;
 use ottla_protocol::ids::{ProducerEpoch, ProducerId, Sequence, Timestamp};
 use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
 use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use ottla_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use ottla_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use ottla_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use ottla_protocol::messages::{AlterClientQuotasRequest, ApiVersionsRequest, CreateTopicsRequest, DeleteRecordsRequest, FetchRequest, FindCoordinatorRequest, MetadataRequest, OffsetCommitRequest, ProduceRequest, TopicName};
+use ottla_protocol::messages::{
+    AlterClientQuotasRequest, ApiVersionsRequest, CreateTopicsRequest, DeleteRecordsRequest,
+    FetchRequest, FindCoordinatorRequest, MetadataRequest, OffsetCommitRequest, ProduceRequest,
+    TopicName,
+};
 use ottla_protocol::record::BatchBuilder;
+use ottla_telemetry::Telemetry;
+use ottla_telemetry::catalogue::CATALOGUE;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

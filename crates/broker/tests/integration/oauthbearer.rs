@@ -10,13 +10,15 @@ use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPai
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_config::BrokerConfig;
-use ottla_security::tls::TrialCertificates;
 use ottla_broker::server::RunningBroker;
+use ottla_config::BrokerConfig;
 use ottla_protocol::api as wire;
 use ottla_protocol::kafka_protocol::protocol::Request;
-use ottla_protocol::messages::{MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
+use ottla_protocol::messages::{
+    MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+};
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_security::tls::TrialCertificates;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use ottla_config::BrokerConfig;
 use ottla_broker::server::RunningBroker;
+use ottla_config::BrokerConfig;
 use ottla_telemetry::problem::{Kind, Problem, Problems, Severity, Subject};
 use ottla_telemetry::{Collect, Page};
 use serde_json::Value;
@@ -164,7 +164,7 @@ async fn evidence_and_notes_are_shown_only_on_request() {
         };
         let problem = Problem {
             evidence: vec!["a fingerprint".to_owned()],
-            ..Problem::of_group(kind, &format!("g{number}"), "is planted").with_severity(severity)
+            ..Problem::for_group(kind, &format!("g{number}"), "is planted").with_severity(severity)
         };
         node.broker
             .telemetry()
@@ -200,7 +200,7 @@ async fn evidence_and_notes_are_shown_only_on_request() {
 async fn a_muted_warning_is_only_counted_until_it_is_unmuted() {
     let node = Node::start(&[]).await;
     for group in ["etl-1", "billing"] {
-        let problem = Problem::of_group(Kind::GroupStuck, group, "is planted");
+        let problem = Problem::for_group(Kind::GroupStuck, group, "is planted");
         node.broker
             .telemetry()
             .add(Arc::new(Planted(Mutex::new(Some(problem)))));

@@ -7,9 +7,9 @@ use std::path::Path;
 
 use ottla_config::client_metrics::CLIENT_METRICS_KEYS;
 use ottla_config::{GROUP_KEYS, KEYS, TOPIC_KEYS, docs};
-use ottla_telemetry::catalogue::{CATALOGUE, Kind, Metric};
 use ottla_storage::own_files;
 use ottla_storage::own_files::{Backup, Place};
+use ottla_telemetry::catalogue::{CATALOGUE, Kind, Metric};
 
 const BEGIN: &str = "<!-- reference: begin -->\n";
 const END: &str = "<!-- reference: end -->\n";

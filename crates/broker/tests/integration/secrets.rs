@@ -9,17 +9,22 @@ use std::process::{Command, Stdio};
 
 use bytes::Bytes;
 use nix::sys::signal::Signal;
-use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_config::{BrokerConfig, ConfigType, KEYS};
 use ottla_metadata::loader::MetadataLoader;
 use ottla_metadata::record::ConfigRecord;
-use ottla_security::tls::TrialCertificates;
 use ottla_protocol::api as wire;
 use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
 use ottla_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use ottla_protocol::messages::{AlterUserScramCredentialsRequest, DescribeConfigsRequest, DescribeUserScramCredentialsRequest, IncrementalAlterConfigsRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use ottla_protocol::messages::{
+    AlterUserScramCredentialsRequest, DescribeConfigsRequest, DescribeUserScramCredentialsRequest,
+    IncrementalAlterConfigsRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
+};
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_security::tls::TrialCertificates;
 
 use crate::support;
 

@@ -13,8 +13,8 @@ use ottla_metadata::cache::MetadataCache;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::image::acls::StandardAcl;
 use ottla_metadata::record::AccessControlEntryRecord;
-use ottla_security::{Authorizer, Operation, Principal, Resource, ResourceType, Subject};
 use ottla_protocol::testing::{Random, rounds, seed};
+use ottla_security::{Authorizer, Operation, Principal, Resource, ResourceType, Subject};
 use uuid::Uuid;
 
 const SETS: u64 = 400;

@@ -5,12 +5,12 @@ use std::process::Stdio;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_config::BrokerConfig;
 use ottla_broker::server::RunningBroker;
+use ottla_config::BrokerConfig;
 use ottla_protocol::api as wire;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::{MetadataRequest, TopicName};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_protocol::messages::{MetadataRequest, TopicName};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

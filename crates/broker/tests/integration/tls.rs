@@ -5,14 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_config::BrokerConfig;
-use ottla_security::tls::TrialCertificates;
 use ottla_broker::server::RunningBroker;
+use ottla_config::BrokerConfig;
 use ottla_protocol::api as wire;
 use ottla_protocol::kafka_protocol::protocol::Request;
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use ottla_protocol::messages::{ApiVersionsRequest, IncrementalAlterConfigsRequest, MetadataRequest};
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use ottla_protocol::messages::{
+    ApiVersionsRequest, IncrementalAlterConfigsRequest, MetadataRequest,
+};
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_security::tls::TrialCertificates;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};

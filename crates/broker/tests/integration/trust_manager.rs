@@ -10,9 +10,9 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use ottla_security::tls::{Reason, Refusal, TrustManager};
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::testing::{rounds, seed};
+use ottla_security::tls::{Reason, Refusal, TrustManager};
 use rustls::pki_types::{CertificateDer, ServerName};
 
 /// Java's verdict for a certificate that it accepts; otherwise it is the message of the exception.

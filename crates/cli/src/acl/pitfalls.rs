@@ -23,7 +23,7 @@ pub(crate) fn has_operation(resource_type: i8, operation: &str) -> bool {
 }
 
 /// One sentence for each principal, resource and host of `acl` that will not match as meant.
-pub(super) fn of(acl: &AclCreation) -> impl Iterator<Item = String> {
+pub(super) fn acl_warnings(acl: &AclCreation) -> impl Iterator<Item = String> {
     let parts = AclParts {
         resource_type: acl.resource_type,
         resource_name: &acl.resource_name,
@@ -35,7 +35,7 @@ pub(super) fn of(acl: &AclCreation) -> impl Iterator<Item = String> {
 }
 
 /// The same for the ACLs of one command, and for an operation or a resource that fits none of the others.
-pub(super) fn of_command(acls: &[AclCreation]) -> Vec<String> {
+pub(super) fn command_warnings(acls: &[AclCreation]) -> Vec<String> {
     let name = |acl: &AclCreation| {
         operation_name(acl.operation)
             .replace('_', "")
@@ -57,5 +57,5 @@ pub(super) fn of_command(acls: &[AclCreation]) -> Vec<String> {
             name(acl)
         )
     });
-    acls.iter().flat_map(of).chain(unused).distinct()
+    acls.iter().flat_map(acl_warnings).chain(unused).distinct()
 }

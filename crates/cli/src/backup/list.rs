@@ -3,10 +3,10 @@
 use std::io;
 use std::path::Path;
 
+use ottla_config::topic_name::CLUSTER_METADATA;
 use ottla_storage::backup::Backup;
 use ottla_storage::{Fs, OsFs};
 use serde_json::json;
-use ottla_config::topic_name::CLUSTER_METADATA;
 
 use crate::table::Table;
 

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use ottla_client::topic_rates::TopicRates;
+use ottla_client::{Client, ClientError, check, usage_rows};
 use ottla_protocol::declared::ottla_usage::{OttlaUsageRequest, OttlaUsageResponse, UsageRow};
 use ottla_protocol::messages::BrokerId;
+use ottla_telemetry::events::words::span;
 use serde_json::{Value, json};
 use tokio::time::timeout;
-use ottla_client::topic_rates::TopicRates;
-use ottla_client::{usage_rows, Client, ClientError, check};
-use ottla_telemetry::events::words::span;
 
 use crate::connect::{CommandError, notice};
 use crate::exit::Exit;

@@ -1,8 +1,8 @@
 //! `ottla cluster config`: the configs of brokers that are set in the metadata, for all of them or for one.
 
+use ottla_client::{Client, Connection};
 use ottla_protocol::messages::BrokerId;
 use serde_json::{Value, json};
-use ottla_client::{Client, Connection};
 
 use super::layout::running_brokers;
 use crate::configs;
@@ -55,7 +55,7 @@ async fn check_keys(
         if key.starts_with("listener.name.") || ottla_config::key(key).is_some() {
             continue;
         }
-        let known = configs::of(connection, BROKER, &broker.to_string()).await?;
+        let known = configs::resource_configs(connection, BROKER, &broker.to_string()).await?;
         if !known.iter().any(|config| &*config.name == key) {
             let hint = match ottla_config::topic::topic_key(key) {
                 Some(_) => "it is one of topics, for `ottla topic alter`",
@@ -76,7 +76,7 @@ async fn show(client: &Client, ids: &[i32], all: bool, json: bool) -> Result<Exi
             Some(id) => (client.broker(BrokerId(id)).await?, id.to_string()),
             None => (client.any().await?, String::new()),
         };
-        for config in configs::of(&connection, BROKER, &name).await? {
+        for config in configs::resource_configs(&connection, BROKER, &name).await? {
             let source = match config.config_source {
                 OF_BROKER => "broker",
                 OF_CLUSTER => "cluster",

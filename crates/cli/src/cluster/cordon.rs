@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use ottla_client::{Client, ClientError, Retry, topic_name};
 use ottla_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use ottla_protocol::messages::{BrokerId, CreateTopicsRequest};
-use ottla_client::{Client, ClientError, Retry, topic_name};
 
 use super::layout;
 use crate::configs;

@@ -3,14 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_protocol::ids::TopicPartition;
-use ottla_text::first_of;
-use serde_json::json;
-use ottla_client::{Client, Move, PATIENCE};
+use ottla_client::{Client, Move, TIMEOUT};
 use ottla_config::healing::DEMOTED_BROKERS;
 use ottla_controller::planner;
 use ottla_controller::planner::{Broker, Partition, Scope};
+use ottla_protocol::ids::TopicPartition;
 use ottla_telemetry::events::words::counted;
+use ottla_text::first_of;
+use serde_json::json;
 
 use super::demoted_brokers::demoted;
 use super::layout::{Layout, Placed};
@@ -122,7 +122,7 @@ pub(super) async fn run(
     )
     .await?;
     client.reassign(&moves, false).await?;
-    if let left @ 1.. = client.elect_preferred(&leaders, PATIENCE).await? {
+    if let left @ 1.. = client.elect_preferred(&leaders, TIMEOUT).await? {
         let what = format!("{left} partitions still have their old leader: run the command again");
         return Err(CommandError::Failed(what));
     }

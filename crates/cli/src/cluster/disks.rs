@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use ottla_protocol::declared::describe_log_dirs::DescribeLogDirsResult;
-use ottla_protocol::ids::TopicPartition;
-use ottla_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
-use ottla_protocol::messages::{AlterReplicaLogDirsRequest, BrokerId};
 use ottla_client::configs::text;
 use ottla_client::{Client, ClientError, check, topic_name, topic_partition};
 use ottla_controller::planner::{Disk, MAX_FILL};
+use ottla_protocol::declared::describe_log_dirs::DescribeLogDirsResult;
+use ottla_protocol::ids::TopicPartition;
+use ottla_protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic,
+};
+use ottla_protocol::messages::{AlterReplicaLogDirsRequest, BrokerId};
 
 use super::layout::Layout;
 use crate::log_dirs;
@@ -28,18 +30,21 @@ pub(super) struct Directory {
     pub(super) arriving: BTreeMap<TopicPartition, u64>,
 }
 
-pub(super) async fn of_all(client: &Client, layout: &Layout) -> Result<Disks, ClientError> {
+pub(super) async fn cluster_disks(client: &Client, layout: &Layout) -> Result<Disks, ClientError> {
     let mut disks = Disks::new();
     for broker in &layout.brokers {
-        disks.insert(broker.id, of_broker(client, broker.id).await?);
+        disks.insert(broker.id, broker_directories(client, broker.id).await?);
     }
     Ok(disks)
 }
 
-pub(super) async fn of_broker(client: &Client, broker: i32) -> Result<Vec<Directory>, ClientError> {
+pub(super) async fn broker_directories(
+    client: &Client,
+    broker: i32,
+) -> Result<Vec<Directory>, ClientError> {
     let described = log_dirs::describe(client, broker, true).await?;
     let online = described.into_iter().filter(|dir| dir.error_code == 0);
-    Ok(online.map(Directory::of).collect())
+    Ok(online.map(Directory::from_result).collect())
 }
 
 /// The index of the directory in which a replica is, or is about to be.
@@ -100,7 +105,7 @@ pub(super) async fn assign(
 
 /// Ends the moves between the directories of a broker, and returns their number. One that does not answer keeps its moves.
 pub(super) async fn cancel_moves(client: &Client, broker: i32) -> Result<usize, ClientError> {
-    let dirs = of_broker(client, broker).await.unwrap_or_default();
+    let dirs = broker_directories(client, broker).await.unwrap_or_default();
     let moving = dirs.iter().flat_map(|dir| dir.arriving.keys());
     let current = moving.filter_map(|partition| {
         let dir = dirs
@@ -116,7 +121,7 @@ pub(super) async fn cancel_moves(client: &Client, broker: i32) -> Result<usize, 
 }
 
 impl Directory {
-    fn of(described: DescribeLogDirsResult) -> Self {
+    fn from_result(described: DescribeLogDirsResult) -> Self {
         let bytes = |number: i64| u64::try_from(number).unwrap_or(0);
         let mut replicas = BTreeMap::new();
         let mut arriving = BTreeMap::new();

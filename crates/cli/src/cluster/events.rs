@@ -5,15 +5,15 @@ use std::io::{Write, stdout};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use ottla_client::{Client, ClientError, Connection, check};
 use ottla_protocol::declared::ottla_events::OttlaEventsRequest;
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::messages::BrokerId;
-use serde_json::{Value, json};
-use tokio::time::timeout;
-use ottla_client::{Client, ClientError, Connection, check};
 use ottla_telemetry::events::Event;
 use ottla_telemetry::events::words::quoted;
 use ottla_telemetry::log::rfc3339;
+use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use crate::connect::{CommandError, notice};
 use crate::exit::Exit;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use ottla_client::{Client, ClientError, broker_ids, check, topic_partition};
+use ottla_controller::planner::Broker;
 use ottla_protocol::declared::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResult};
 use ottla_protocol::ids::TopicPartition;
 use ottla_protocol::messages::{BrokerId, DescribeClusterRequest, MetadataResponse};
-use ottla_client::{Client, ClientError, broker_ids, check, topic_partition};
-use ottla_controller::planner::Broker;
 
 use crate::connect::CommandError;
 use crate::log_dirs;
@@ -35,7 +35,7 @@ impl Placed {
 
 impl Layout {
     pub(super) async fn read(client: &Client) -> Result<Self, ClientError> {
-        Ok(Self::of(&client.metadata(None, false).await?))
+        Ok(Self::from_metadata(&client.metadata(None, false).await?))
     }
 
     /// Whether some replica is not in sync.
@@ -52,7 +52,7 @@ impl Layout {
         }
     }
 
-    pub(super) fn of(metadata: &MetadataResponse) -> Self {
+    pub(super) fn from_metadata(metadata: &MetadataResponse) -> Self {
         let mut partitions = BTreeMap::new();
         for topic in &metadata.topics {
             let name = topic.name.clone().unwrap_or_default();
@@ -124,9 +124,7 @@ pub(crate) fn running_brokers(metadata: &MetadataResponse) -> Vec<Broker> {
 }
 
 /// The ids of the registered brokers, also of those that are down. `None` if the cluster is too old to name those.
-pub(crate) async fn registered_brokers(
-    client: &Client,
-) -> Result<Option<Vec<i32>>, ClientError> {
+pub(crate) async fn registered_brokers(client: &Client) -> Result<Option<Vec<i32>>, ClientError> {
     const WITH_FENCED: i16 = 2;
     let any = client.any().await?;
     if any.version::<DescribeClusterRequest>(WITH_FENCED).ok() != Some(WITH_FENCED) {

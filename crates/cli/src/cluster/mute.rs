@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use clap::Args;
-use ottla_protocol::ids::Timestamp;
-use serde_json::json;
 use ottla_client::Client;
-use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_config::units;
+use ottla_protocol::ids::Timestamp;
+use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_telemetry::events::words::{quoted, rough_span};
 use ottla_telemetry::problem::mutes::{MUTES, Mute, Mutes};
 use ottla_telemetry::problem::{Kind, Problem};
+use serde_json::json;
 
 use super::status;
 use crate::configs;
@@ -56,7 +56,7 @@ pub(super) async fn run(
     json: bool,
 ) -> Result<Exit, CommandError> {
     let connection = client.any().await?;
-    let defaults = configs::of(&connection, BROKER, "").await?;
+    let defaults = configs::resource_configs(&connection, BROKER, "").await?;
     let value = configs::value(&defaults, MUTES);
     if value.is_none() && defaults.iter().any(|it| &*it.name == MUTES) {
         let what = format!("this broker does not know {MUTES}, so upgrade it or ask another one");

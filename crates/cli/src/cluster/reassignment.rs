@@ -7,20 +7,20 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 
 use clap::Args;
-use ottla_protocol::ids::TopicPartition;
-use ottla_text::first_of;
-use serde_json::json;
 use ottla_client::{Client, Move};
 use ottla_config::units;
 use ottla_controller::planner;
 use ottla_controller::planner::{Broker, MAX_FILL, Partition, Scope, VACANT};
+use ottla_protocol::ids::TopicPartition;
+use ottla_text::first_of;
+use serde_json::json;
 
 use self::filling::{Filling, Replica};
 use self::steps::{Place, Step, remove_unfit};
-use super::{disks, layout, cordon, demoted_brokers, listed};
 use super::disks::Disks;
 use super::layout::Layout;
 use super::throttle::Throttle;
+use super::{cordon, demoted_brokers, disks, layout, listed};
 use crate::connect::CommandError;
 use crate::exit::Exit;
 use crate::signals;
@@ -159,7 +159,7 @@ impl Plan {
         let layout = Layout::read(client).await?;
         moves.retain(|one| layout.partitions.contains_key(&one.partition));
         check_names(&layout, goal.topics(), goal.drained())?;
-        let disks = disks::of_all(client, &layout).await?;
+        let disks = disks::cluster_disks(client, &layout).await?;
         let mut sizes = BTreeMap::new();
         for (partition, bytes) in disks.values().flatten().flat_map(|dir| &dir.replicas) {
             let largest: &mut u64 = sizes.entry(partition.clone()).or_default();
@@ -218,7 +218,7 @@ impl Plan {
                     .map_or_else(|| self.replicas(partition)[1], |it| &it.after),
             )
         });
-        Filling::of(&self.disks, partitions, evens_out)
+        Filling::new(&self.disks, partitions, evens_out)
     }
 
     fn choose_brokers(&mut self, goal: Goal<'_>, demoted: &[i32]) {

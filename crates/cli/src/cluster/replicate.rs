@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 use std::io::{Write, stdout};
 
 use clap::{Args, value_parser};
+use ottla_client::{Client, ClientError, Retry, TIMEOUT, check};
+use ottla_config::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use ottla_controller::planner::Broker;
+use ottla_metadata::replication_settings::{DEFAULT_FACTOR, SAFE_FACTOR, SAFE_MIN_ISR};
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::BrokerId;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use serde_json::json;
-use ottla_client::{Client, ClientError, PATIENCE, Retry, check};
-use ottla_metadata::replication_settings::{DEFAULT_FACTOR, SAFE_FACTOR, SAFE_MIN_ISR};
-use ottla_config::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
-use ottla_controller::planner::Broker;
 
-use super::{layout, listed};
 use super::layout::Layout;
 use super::min_insync_replicas::{KEY, Raise, Setting, Settings};
 use super::reassignment::{Goal, MAX_PLANS, MoveArgs, Plan, cancel, only_shown, until_interrupted};
+use super::{layout, listed};
 use crate::configs;
 use crate::configs::{BROKER, OF_BROKER, OF_TOPIC, TOPIC};
 use crate::connect::CommandError;
@@ -59,7 +59,7 @@ impl Defaults {
             let connection = client.broker(BrokerId(*id)).await?;
             all.push((
                 *id,
-                configs::of(&connection, BROKER, &id.to_string()).await?,
+                configs::resource_configs(&connection, BROKER, &id.to_string()).await?,
             ));
         }
         Ok(Self(all))
@@ -332,7 +332,7 @@ async fn set(
 
 /// A higher `min.insync.replicas` could stop the writes to a partition whose replicas are not in sync.
 async fn wait_until_in_sync(client: &Client) -> Result<Layout, CommandError> {
-    let mut retry = Retry::within(PATIENCE);
+    let mut retry = Retry::within(TIMEOUT);
     loop {
         let layout = Layout::read(client).await?;
         let mut all = layout.partitions.iter();

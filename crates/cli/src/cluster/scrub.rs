@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use ottla_client::{Client, ClientError, check};
 use ottla_protocol::declared::ottla_health::{OttlaHealthRequest, OttlaHealthResponse};
 use ottla_protocol::messages::BrokerId;
 use serde_json::json;
-use ottla_client::{Client, ClientError, check};
 
 use super::layout::Layout;
 use crate::connect::CommandError;
@@ -26,7 +26,7 @@ const COLUMNS: &[&str] = &[
 /// Exits with 1 if a broker has a problem, or was not reached.
 pub(super) async fn run(client: &Client, starts: bool, json: bool) -> Result<Exit, CommandError> {
     let metadata = client.metadata(None, false).await?;
-    let layout = Layout::of(&metadata);
+    let layout = Layout::from_metadata(&metadata);
     let with_replicas = layout
         .partitions
         .values()

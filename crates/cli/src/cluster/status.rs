@@ -5,28 +5,33 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_protocol::ResponseError;
-use ottla_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeQuorumResponse, MetadataRequest, MetadataResponse};
-use serde_json::{Value, json};
-use tokio::time::timeout;
 use ottla_client::other_listeners::OtherListeners;
 use ottla_client::{Client, ClientError, Move, check};
+use ottla_protocol::ResponseError;
+use ottla_protocol::messages::{
+    BrokerId, DescribeClusterRequest, DescribeQuorumResponse, MetadataRequest, MetadataResponse,
+};
 use ottla_runtime::clock::{Clock, SystemClock};
+use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use super::layout::Layout;
 use super::throttle::Throttle;
-use crate::{configs, visibility};
 use crate::configs::{BROKER, TOPIC};
 use crate::connect::CommandError;
 use crate::exit::Exit;
 use crate::table::Table;
-pub(crate) use ottla_health::MAX_LAG_MS;
-use ottla_health::{BrokerState, ClusterState, Controllers, DefaultReplicas, DeletionSettings, Finding, PartitionState, Severity, Standing, TopicState, assess, replica_counts};
-use ottla_runtime::computation::in_order::InOrder;
+use crate::{configs, visibility};
+use brokers::{Report, is_not_allowed};
 use ottla_config::topic::REMOTE_STORAGE_ENABLE;
+pub(crate) use ottla_health::MAX_LAG_MS;
+use ottla_health::{
+    BrokerState, ClusterState, Controllers, DefaultReplicas, DeletionSettings, Finding,
+    PartitionState, Severity, Standing, TopicState, assess, replica_counts,
+};
+use ottla_runtime::computation::in_order::InOrder;
 use ottla_telemetry::problem::Kind;
 use ottla_telemetry::problem::mutes::{MUTES, Mutes};
-use brokers::{Report, is_not_allowed};
 
 mod brokers;
 mod output;
@@ -132,11 +137,11 @@ async fn gather(client: &Client) -> Result<Status, CommandError> {
     } else {
         current
     };
-    let mut layout = Layout::of(later.as_ref().unwrap_or(&metadata));
+    let mut layout = Layout::from_metadata(later.as_ref().unwrap_or(&metadata));
     let refusal = quorum.as_ref().err().and_then(ClientError::code);
     status.cluster.is_hidden = refusal == Some(ResponseError::ClusterAuthorizationFailed);
     status.cluster.controllers = match status.allowed(quorum, "the controllers") {
-        Ok(Some(quorum)) => Controllers::of(&quorum),
+        Ok(Some(quorum)) => Controllers::from_quorum(&quorum),
         Ok(None) => Controllers::Unchecked,
         // That no broker could be asked says nothing about the controllers.
         Err(error @ (ClientError::Connect { .. } | ClientError::Closed { .. })) => {
@@ -456,7 +461,8 @@ impl Status {
         for broker in &self.cluster.brokers {
             if broker.standing.is_reached() {
                 let connection = client.broker(BrokerId(broker.id)).await?;
-                let configs = configs::of(&connection, BROKER, &broker.id.to_string()).await?;
+                let configs =
+                    configs::resource_configs(&connection, BROKER, &broker.id.to_string()).await?;
                 if let Some(mutes) = configs::value(&configs, MUTES) {
                     self.cluster.mutes = Mutes::parse(mutes, SystemClock.now());
                 }
@@ -465,7 +471,7 @@ impl Status {
                 self.cluster.default_replicas.add(values);
                 let described = |key: &str| configs::value(&configs, key).map(str::to_owned);
                 listeners.add_configured(broker.id, broker.address.as_deref(), described);
-                settings.push((broker.id, DeletionSettings::of(described)));
+                settings.push((broker.id, DeletionSettings::from_configs(described)));
             }
         }
         self.cluster.compare_settings(&settings);

@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
-use ottla_protocol::messages::BrokerId;
 use ottla_client::{Client, ClientError, Move};
+use ottla_protocol::messages::BrokerId;
 
 use super::layout::Layout;
 use crate::configs;
@@ -113,7 +113,7 @@ impl Throttle {
             .filter(|(_, id)| layout.is_running(*id))
         {
             let connection = client.broker(BrokerId(id)).await?;
-            let mut set = configs::of(&connection, BROKER, &id.to_string()).await?;
+            let mut set = configs::resource_configs(&connection, BROKER, &id.to_string()).await?;
             set.retain(|one| one.config_source == OF_BROKER && rates(mark).contains(&&*one.name));
             if set.is_empty() {
                 self.brokers.insert((mark, id));

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
+use ottla_client::{Client, ClientError, check};
 use ottla_protocol::messages::RemoveRaftVoterRequest;
 use ottla_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use uuid::Uuid;
-use ottla_client::{Client, ClientError, check};
 
 use super::status::{MAX_LAG_MS, describe_quorum};
 
@@ -30,7 +30,7 @@ pub(super) enum Needed {
 }
 
 impl Voters {
-    pub(crate) fn of(log: &PartitionData) -> Self {
+    pub(crate) fn from_quorum(log: &PartitionData) -> Self {
         let (leader, voters) = (log.leader_id.0, &log.current_voters);
         // The leader's own entry has its clock, so that ours does not matter.
         let own = voters.iter().find(|voter| voter.replica_id.0 == leader);
@@ -101,7 +101,8 @@ pub(super) async fn describe(
 /// The ids of the voters, for advice. There are none if the cluster does not tell them.
 pub(super) async fn ids_if_known(client: &Client) -> Vec<i32> {
     let log = describe(client, None).await;
-    log.map(|log| Voters::of(&log).ids).unwrap_or_default()
+    log.map(|log| Voters::from_quorum(&log).ids)
+        .unwrap_or_default()
 }
 
 /// For those who remove a broker and might forget its voter.

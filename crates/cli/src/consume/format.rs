@@ -3,9 +3,9 @@
 use std::io;
 use std::io::Write;
 
+use ottla_client::schema_decoder::{Decoded, Side};
 use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
 use ottla_protocol::record::Record;
-use ottla_client::schema_decoder::{Decoded, Side};
 
 use super::super::escapes::unescape;
 use super::super::printable::printable_bytes;
@@ -134,7 +134,7 @@ impl<W: Write> Printer<W> {
             {
                 write!(out, "<schema {}> ", encoded.id)?;
             }
-            bytes(out, decoded.json(side).or(side.of(record)))
+            bytes(out, decoded.json(side).or(side.bytes_in(record)))
         };
         let size = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len() as i64);
         for part in parts {

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use futures_util::stream::unfold;
-use ottla_protocol::ids::{Offset, TopicPartition};
-use ottla_text::first_of;
-use tokio::time::{sleep, timeout};
 use ottla_client::{Client, ClientError, OffsetQuery, OffsetSpec, Selection};
+use ottla_protocol::ids::{Offset, TopicPartition};
 use ottla_telemetry::events::words::counted;
 use ottla_telemetry::problem::named;
+use ottla_text::first_of;
+use tokio::time::{sleep, timeout};
 
 use crate::transaction::transactions;
 
@@ -53,7 +53,7 @@ pub(super) fn compare(
 
 /// Waits briefly until the transactions in `held` have ended. Those that have begun since do not matter.
 pub(super) async fn wait_for_end(client: &Client, held: &HeldBack) -> Result<(), ClientError> {
-    let partitions = Selection::of_partitions(held.keys().cloned().collect());
+    let partitions = Selection::from_partitions(held.keys().cloned().collect());
     let ended = async {
         loop {
             let query = OffsetQuery::new(OffsetSpec::Latest, true);

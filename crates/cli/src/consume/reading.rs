@@ -7,27 +7,27 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
-use serde_json::json;
-use uuid::Uuid;
 use ottla_client::consumer::{Consumer, Fetched, Position};
 use ottla_client::filter::Filter;
 use ottla_client::membership::{HEARTBEAT, Membership, is_out};
 use ottla_client::schema_decoder::{Decoded, Decoder, Side, is_of_record};
 use ottla_client::{Client, Selection};
+use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
 use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_runtime::shutdown::Shutdown;
+use serde_json::json;
+use uuid::Uuid;
 
 use super::format::{Format, Printer};
-use super::{held_back, ConsumeArgs, format};
 use super::held_back::{Ends, HeldBack};
 use super::subscription::{Subscription, Topics};
-use crate::{connect, place, signals, surroundings};
+use super::{ConsumeArgs, format, held_back};
 use crate::connect::CommandError;
 use crate::exit::Exit;
 use crate::place::{Located, Place, Readers};
 use crate::progress::Progress;
 use crate::signals::{GRACE, SHORT_GRACE};
+use crate::{connect, place, signals, surroundings};
 
 /// Bytes that are collected before they are written.
 const BUFFER: usize = 256 << 10;
@@ -261,7 +261,7 @@ impl Reading<'_> {
         for (partition, position) in &positions {
             self.reach(partition, position.next);
         }
-        let partitions = Selection::of_partitions(positions.keys().cloned().collect());
+        let partitions = Selection::from_partitions(positions.keys().cloned().collect());
         let mut waits = Box::pin(held_back::watch(self.client, partitions));
         let mut consumer = Consumer::new(self.client, positions, self.committed);
         let all = consumer.positions().values().map(left).sum();
@@ -402,8 +402,9 @@ impl Reading<'_> {
         let needs_start =
             |partition: &TopicPartition| continued(partition).is_none() && !is_new(partition);
         // A partition that is newer than `topics` has its turn when the change is noticed.
-        let wanted = Selection::of_partitions(self.topics.partitions().filter(is_wanted).collect());
-        let readers = Readers::of_isolation(self.committed);
+        let wanted =
+            Selection::from_partitions(self.topics.partitions().filter(is_wanted).collect());
+        let readers = Readers::from_isolation(self.committed);
         let high = if self.committed && !self.follows {
             held_back::high_watermarks(self.client, &wanted).await?
         } else {

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_client::{Client, ClientError, Retry, TIMEOUT, check, is_unknown, topic_partition};
 use ottla_protocol::ids::TopicPartition;
-use uuid::Uuid;
-use ottla_client::{Client, ClientError, PATIENCE, Retry, check, is_unknown, topic_partition};
 use ottla_runtime::computation::in_order::InOrder;
 use ottla_runtime::expression;
+use uuid::Uuid;
 
 use crate::connect::CommandError;
 
@@ -77,7 +77,7 @@ impl Subscription {
 
     /// The topics that exist now. None is created. Patterns do not match internal topics.
     pub(super) async fn resolve(&self, client: &Client) -> Result<Topics, ClientError> {
-        Retry::within(PATIENCE)
+        Retry::within(TIMEOUT)
             .run(async || self.ask(client).await)
             .await
     }

@@ -3,20 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
+use ottla_client::{Client, GroupMember, Selection, check, group_id, topic_name, topic_partition};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{Offset, TopicPartition};
 use ottla_protocol::messages::OffsetDeleteRequest;
-use ottla_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
+use ottla_protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
 use serde_json::{Value, json};
-use ottla_client::{Client, GroupMember, Selection, check, group_id, topic_name, topic_partition};
 
 use super::share;
 use crate::connect::CommandError;
 use crate::exit::Exit;
-use crate::{place, visibility};
 use crate::place::{Place, Readers};
 use crate::surroundings::hint;
 use crate::table::Table;
+use crate::{place, visibility};
 
 /// Where a group is to continue.
 #[derive(Args, Clone, Debug)]

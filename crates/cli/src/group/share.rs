@@ -3,13 +3,20 @@
 
 use std::collections::BTreeMap;
 
+use ottla_client::{Client, ClientError, Retry, TIMEOUT, check, topic_partition};
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::alter_share_group_offsets::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic};
-use ottla_protocol::declared::delete_share_group_offsets::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic};
-use ottla_protocol::declared::describe_share_group_offsets::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup};
+use ottla_protocol::declared::alter_share_group_offsets::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
+    AlterShareGroupOffsetsRequestTopic,
+};
+use ottla_protocol::declared::delete_share_group_offsets::{
+    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic,
+};
+use ottla_protocol::declared::describe_share_group_offsets::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+};
 use ottla_protocol::declared::share_group_describe::ShareGroupDescribeRequest;
 use ottla_protocol::ids::{Offset, TopicPartition};
-use ottla_client::{Client, ClientError, PATIENCE, Retry, check, topic_partition};
 
 use super::Member;
 use crate::configs::text;
@@ -32,7 +39,7 @@ pub(super) async fn describe(
     // This has retries of its own. Those below would double the wait for a coordinator that does not answer.
     client.coordinator(group).await?;
     let attempt = async || ask(client, group).await;
-    Retry::within(PATIENCE).run(attempt).await
+    Retry::within(TIMEOUT).run(attempt).await
 }
 
 async fn ask(client: &Client, group: &str) -> Result<Option<ShareGroup>, ClientError> {

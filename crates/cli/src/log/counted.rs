@@ -16,11 +16,7 @@ use super::super::progress::Progress;
 const INTERVAL: Duration = Duration::from_millis(200);
 
 /// Run `work`, which reads the files in `paths`. Its progress is on standard error if `wanted` is set and that is a terminal.
-pub fn with_progress<T>(
-    paths: &[PathBuf],
-    wanted: bool,
-    work: impl FnOnce(&dyn Fs) -> T,
-) -> T {
+pub fn with_progress<T>(paths: &[PathBuf], wanted: bool, work: impl FnOnce(&dyn Fs) -> T) -> T {
     let mut progress = Progress::new(wanted);
     if !progress.is_enabled() {
         return work(&OsFs);

@@ -26,7 +26,7 @@ const THREADS: usize = 4;
 pub(super) fn run(dirs: &[PathBuf], yes: bool, json: bool) -> io::Result<Exit> {
     let mut exit = Exit::Success;
     for dir in dirs {
-        let target = Target::of(dir)?;
+        let target = Target::from_path(dir)?;
         let _lock = match target.data_dir().filter(|_| yes) {
             Some(data) => match lock(data) {
                 Ok(lock) => Some(lock),

@@ -1,10 +1,12 @@
 //! `ottla log verify`: checks data directories and partition directories.
 
 use std::collections::HashMap;
-use std::{io, slice};
 use std::io::{Write, stdout};
 use std::path::{Path, PathBuf};
+use std::{io, slice};
 
+use ottla_controller::offline;
+use ottla_metadata::format::METADATA_DIR;
 use ottla_protocol::ids::{TopicId, TopicPartition};
 use ottla_storage::Opening;
 use ottla_storage::fs::Fs;
@@ -14,18 +16,16 @@ use ottla_storage::inspect::verify::{Finding, LogReport, Severity, verify_log};
 use ottla_storage::log_dir::DirName;
 use ottla_storage::meta_properties::MetaProperties;
 use serde_json::{Value, json};
-use ottla_metadata::format::METADATA_DIR;
-use ottla_controller::offline;
 
 use super::super::exit::Exit;
-use super::{with_progress, Target, warn_in_use};
+use super::{Target, warn_in_use, with_progress};
 
 /// Checks one directory after the other and prints a report for each.
 pub(super) fn run(dirs: &[PathBuf], threads: usize, json: bool) -> io::Result<Exit> {
     let mut sound = true;
     let mut seen = HashMap::new();
     for dir in dirs {
-        let target = Target::of(dir)?;
+        let target = Target::from_path(dir)?;
         warn_in_use(target.data_dir());
         let (mut report, _) = check(&target, threads)?;
         if let Target::Data(dir) = &target {
@@ -156,7 +156,7 @@ fn report_text(dir: &Path, report: &DirReport) -> String {
     if more > 0 {
         text += &format!("... and {more} more\n");
     }
-    let sum = Sum::of(report);
+    let sum = Sum::from_report(report);
     text += &format!(
         "{} logs, {} segments, {} batches, {} records, {} bytes: {} errors, {} warnings\n",
         report.logs.len(),
@@ -208,7 +208,7 @@ struct Sum {
 }
 
 impl Sum {
-    fn of(report: &DirReport) -> Self {
+    fn from_report(report: &DirReport) -> Self {
         let mut sum = Self::default();
         for log in report.logs.values() {
             sum.segments += log.segments;

@@ -2,9 +2,9 @@
 
 use std::collections::HashSet;
 
+use ottla_client::{Client, ClientError, check};
 use ottla_protocol::messages::CreateAclsRequest;
 use ottla_protocol::messages::create_acls_request::AclCreation;
-use ottla_client::{Client, ClientError, check};
 
 use super::selection::at_source;
 use crate::acl;
@@ -16,7 +16,7 @@ const CLUSTER: i8 = 4;
 const PER_REQUEST: usize = 500;
 
 pub(super) async fn all(client: &Client) -> Result<Vec<AclCreation>, ClientError> {
-    acl::of_type(client, ANY).await
+    acl::acls_of_type(client, ANY).await
 }
 
 /// How many ACLs that `start --acls` would copy are not here. 0 if the source does not tell its ACLs.

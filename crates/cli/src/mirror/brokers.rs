@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_protocol::declared::ottla_mirror::{MirrorPartition, MirrorSource, MirrorTopic, OttlaMirrorRequest, OttlaMirrorResponse};
-use regex::Regex;
-use ottla_client::{Client, ClientError, check};
-use ottla_runtime::computation::in_order::InOrder;
-use ottla_config::mirror_source::pattern;
 use ottla_client::mirror::state::{WAITING, unconfigured};
+use ottla_client::{Client, ClientError, check};
+use ottla_config::mirror_source::pattern;
+use ottla_protocol::declared::ottla_mirror::{
+    MirrorPartition, MirrorSource, MirrorTopic, OttlaMirrorRequest, OttlaMirrorResponse,
+};
+use ottla_runtime::computation::in_order::InOrder;
+use regex::Regex;
 
 /// How long a broker may take for a report, and for a copy of all group offsets.
 const REPORT_LIMIT: Duration = Duration::from_secs(10);

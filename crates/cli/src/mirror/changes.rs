@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use ottla_protocol::messages::DescribeClientQuotasRequest;
-use serde_json::{Value, json};
-use ottla_client::{configs, Client, ClientError};
 use ottla_client::configs::{BROKER, TOPIC};
-use ottla_config::topic::topic_key;
 use ottla_client::mirror::source_topic::{SourceTopic, is_copied, name_of};
 use ottla_client::mirror::topic_settings::{Configs, Settings, values};
+use ottla_client::{Client, ClientError, configs};
+use ottla_config::topic::topic_key;
+use ottla_protocol::messages::DescribeClientQuotasRequest;
+use serde_json::{Value, json};
 
 use super::acls;
 
@@ -45,7 +45,7 @@ impl Changes {
             .push(whom);
     }
 
-    pub(super) fn of_topic(&mut self, topic: &SourceTopic, here: &Settings) {
+    pub(super) fn compare_topic(&mut self, topic: &SourceTopic, here: &Settings) {
         let (there, whom) = (&topic.settings, || format!("topic {}", topic.name));
         if there.replicas != here.replicas && there.replicas.min(here.replicas) > 0 {
             self.add(
@@ -73,9 +73,9 @@ impl Changes {
         }
     }
 
-    /// As [`Self::of_topic`] for a mirror that exists. The brokers are about to copy what follows the source, but a standby
+    /// As [`Self::compare_topic`] for a mirror that exists. The brokers are about to copy what follows the source, but a standby
     /// can have its own retention.
-    pub(super) fn of_mirror(&mut self, topic: &SourceTopic, here: &Settings) {
+    pub(super) fn compare_mirror(&mut self, topic: &SourceTopic, here: &Settings) {
         let mut here = here.clone();
         for (key, text) in topic.configs.iter().flatten() {
             if let Some(local) = here.configs.get_mut(key)
@@ -86,11 +86,11 @@ impl Changes {
                 local.clone_from(text);
             }
         }
-        self.of_topic(topic, &here);
+        self.compare_topic(topic, &here);
     }
 
     /// Adds the configs of brokers, ACLs and quotas, as far as both clusters tell them.
-    pub(super) async fn of_clusters(
+    pub(super) async fn compare_clusters(
         &mut self,
         client: &Client,
         source: &Client,
@@ -144,7 +144,10 @@ pub(super) async fn local_settings(
     let topics = client.metadata(Some(names), false).await?.topics;
     let settings = topics.iter().map(|topic| {
         let configs = described.get(name_of(topic)).copied().unwrap_or_default();
-        (name_of(topic).to_owned(), Settings::of(topic, configs))
+        (
+            name_of(topic).to_owned(),
+            Settings::from_described(topic, configs),
+        )
     });
     Ok(settings.collect())
 }

@@ -2,14 +2,14 @@
 
 use std::collections::HashMap;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::messages::{ListConfigResourcesRequest, ListGroupsRequest};
-use regex::Regex;
-use ottla_client::{configs, Client, ClientError};
 use ottla_client::configs::{GROUP, OF_GROUP};
-use ottla_runtime::computation::in_order::InOrder;
 use ottla_client::mirror::source_group;
 use ottla_client::mirror::topic_settings::{Configs, values};
+use ottla_client::{Client, ClientError, configs};
+use ottla_protocol::ResponseError;
+use ottla_protocol::messages::{ListConfigResourcesRequest, ListGroupsRequest};
+use ottla_runtime::computation::in_order::InOrder;
+use regex::Regex;
 
 use super::changes::Changes;
 

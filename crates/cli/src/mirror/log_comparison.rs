@@ -5,15 +5,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
+use ottla_client::mirror::batches;
+use ottla_client::mirror::batches::Batch;
+use ottla_client::mirror::comparison::equal_records;
+use ottla_client::{
+    Client, ClientError, OffsetQuery, OffsetSpec, Retry, TIMEOUT, check, topic_name,
+};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{Offset, TopicPartition};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::{BrokerId, FetchRequest};
 use ottla_protocol::record::{BatchHeader, RecordError};
-use ottla_client::{Client, ClientError, OffsetQuery, OffsetSpec, PATIENCE, Retry, check, topic_name};
-use ottla_client::mirror::batches;
-use ottla_client::mirror::batches::Batch;
-use ottla_client::mirror::comparison::equal_records;
 
 use super::stale_keys::StaleKeys;
 
@@ -139,7 +141,7 @@ impl<'a> Side<'a> {
             .with_topics(vec![topic]);
         let (what, mut retry) = (
             format!("offset {from} of {partition} {}", self.place),
-            Retry::within(PATIENCE),
+            Retry::within(TIMEOUT),
         );
         loop {
             let attempt = async {

@@ -2,15 +2,15 @@
 
 use std::collections::HashMap;
 
+use ottla_client::mirror::batches::{Unusable, split};
+use ottla_client::mirror::source_group;
+use ottla_client::{Client, ClientError, OffsetQuery, topic_name};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicPartition;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::{BrokerId, DescribeUserScramCredentialsRequest, FetchRequest};
-use serde_json::json;
-use ottla_client::{Client, ClientError, OffsetQuery, topic_name};
 use ottla_runtime::computation::in_order::InOrder;
-use ottla_client::mirror::batches::{Unusable, split};
-use ottla_client::mirror::source_group;
+use serde_json::json;
 
 use super::brokers::Reports;
 use super::selection::at_source;
@@ -78,7 +78,7 @@ pub(super) async fn run(client: &Client, args: &StartArgs) -> Result<Exit, Comma
     table.print()?;
     let (mut changes, wanted) = (plan.changes(), reports.selected_groups(name)?);
     group_configs::copy(client, &source, &wanted, true, &mut changes).await?;
-    changes.of_clusters(client, &source, args.acls).await;
+    changes.compare_clusters(client, &source, args.acls).await;
     let listed = source_group::list_all(&source).await.map_err(at_source)?;
     let (groups, left_out): (Vec<_>, Vec<_>) = listed
         .into_iter()

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use clap::Args;
+use ottla_client::configs::{Change, TOPIC};
+use ottla_client::mirror::source_topic;
+use ottla_client::mirror::state::{Lag, state_name};
+use ottla_client::{Client, ClientError, Retry, TIMEOUT, configs};
+use ottla_config::mirror_source::pattern;
+use ottla_config::mirror_topic::{KEYS, PROMOTION};
 use ottla_protocol::declared::ottla_mirror::MirrorTopic;
 use ottla_protocol::ids::Offset;
 use regex::Regex;
 use serde_json::json;
-use ottla_client::{configs, Client, ClientError, PATIENCE, Retry};
-use ottla_client::configs::{Change, TOPIC};
-use ottla_config::mirror_source::pattern;
-use ottla_config::mirror_topic::{KEYS, PROMOTION};
-use ottla_client::mirror::state::{Lag, state_name};
-use ottla_client::mirror::source_topic;
 
 use super::brokers::Reports;
 use super::changes::{Changes, local_settings};
@@ -87,7 +87,7 @@ pub(super) async fn run(client: &Client, args: &PromoteArgs) -> Result<Exit, Com
     }
     let wanted = reports.selected_groups(&selection.name)?;
     let mut changes = topic_changes(client, &source, &names(&mirrors)).await?;
-    changes.of_clusters(client, &source, false).await;
+    changes.compare_clusters(client, &source, false).await;
     group_configs::copy(client, &source, &wanted, true, &mut changes).await?;
     changes.lines().iter().for_each(|line| notice(line));
     let mut promotion = Promotion::new(client, &source, &reports, args)?;
@@ -101,7 +101,7 @@ pub(super) async fn run(client: &Client, args: &PromoteArgs) -> Result<Exit, Com
     check_permissions(client, &topics).await?;
     group_configs::copy(client, &source, &wanted, false, &mut Changes::default()).await?;
     remove_configs(client, &topics, selection.common.json).await?;
-    let late = Retry::within(PATIENCE)
+    let late = Retry::within(TIMEOUT)
         .run(async || promotion.late_changes().await)
         .await;
     let faults = late.unwrap_or_else(|error| {
@@ -122,7 +122,7 @@ pub(super) async fn run(client: &Client, args: &PromoteArgs) -> Result<Exit, Com
 /// A hidden group would come here without its offsets, and a hidden topic would stay behind although it `moves_all`.
 async fn check_nothing_is_hidden(source: &Client, moves_all: bool) -> Result<(), CommandError> {
     let look = async || visibility::hidden_at_source(source, true, moves_all).await;
-    let hidden = Retry::within(PATIENCE).run(look).await.map_err(at_source)?;
+    let hidden = Retry::within(TIMEOUT).run(look).await.map_err(at_source)?;
     hidden.map_or(Ok(()), |what| {
         Err(CommandError::Failed(format!(
             "nothing was promoted: the source's ACLs may hide {what} from its user. Grant it Describe on all {what}, or \
@@ -136,7 +136,7 @@ async fn topic_changes(
     source: &Client,
     names: &[String],
 ) -> Result<Changes, CommandError> {
-    let read = Retry::within(PATIENCE).run(async || {
+    let read = Retry::within(TIMEOUT).run(async || {
         let listed = source.metadata(Some(names), false).await?.topics;
         source_topic::read(source, &listed, client.cluster_id()).await
     });
@@ -144,7 +144,7 @@ async fn topic_changes(
     let (here, mut changes) = (local_settings(client, names).await?, Changes::default());
     for topic in topics.iter().filter(|it| it.partitions > 0) {
         if let Some(here) = here.get(&topic.name) {
-            changes.of_mirror(topic, here);
+            changes.compare_mirror(topic, here);
         }
     }
     Ok(changes)
@@ -169,7 +169,7 @@ fn show_costs(mirrors: &[MirrorTopic], json: bool) -> Result<(), CommandError> {
             .iter()
             .filter(|it| it.lag_ms != 0 || lack(it, Some(Offset(it.source_end))).is_some())
         {
-            let missing = (it.source_end >= 0).then(|| Lag::of([it]).records);
+            let missing = (it.source_end >= 0).then(|| Lag::from_partitions([it]).records);
             let (seconds, open) = (
                 (it.lag_ms >= 0).then_some(it.lag_ms / 1000),
                 (it.last_stable < it.end).then_some(it.last_stable),
@@ -212,7 +212,7 @@ fn removals(topics: &[String]) -> Vec<(String, Vec<Change>)> {
 /// A missing permission for one topic must not leave the others promoted.
 async fn check_permissions(client: &Client, topics: &[String]) -> Result<(), ClientError> {
     let changes = removals(topics);
-    let validated = Retry::within(PATIENCE)
+    let validated = Retry::within(TIMEOUT)
         .run(async || configs::validate(&*client.any().await?, TOPIC, &changes).await);
     validated.await.inspect_err(|_| {
         notice(
@@ -228,7 +228,7 @@ async fn remove_configs(
     json: bool,
 ) -> Result<(), CommandError> {
     let changes = removals(topics);
-    let removed = Retry::within(PATIENCE).run(async || {
+    let removed = Retry::within(TIMEOUT).run(async || {
         configs::alter(&*client.any().await?, TOPIC, &changes).await?;
         let left = Reports::read(client).await?.mirrors();
         match topics.iter().find(|topic| left.contains_key(*topic)) {

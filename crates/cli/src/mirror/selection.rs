@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use ottla_client::mirror::source_topic::check_cluster;
+use ottla_client::{Client, ClientConfig, ClientError, check};
+use ottla_config::mirror_topic::Origin;
 use ottla_protocol::declared::ottla_mirror::MirrorTopic;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use ottla_client::{Client, ClientConfig, ClientError, check};
 use ottla_runtime::computation::in_order::InOrder;
-use ottla_config::mirror_topic::Origin;
-use ottla_client::mirror::source_topic::check_cluster;
 
 use super::brokers::Reports;
 use crate::connect::{CommandError, Common, notice};
@@ -57,7 +57,7 @@ impl Selection {
                 None => reports.unprepared(&self.name).unwrap_or_default(),
             })
         })?;
-        let config = ClientConfig::of_source(&file).map_err(CommandError::Config)?;
+        let config = ClientConfig::for_source(&file).map_err(CommandError::Config)?;
         config
             .warnings()
             .iter()

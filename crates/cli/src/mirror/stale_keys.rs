@@ -6,10 +6,10 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 
-use ottla_protocol::ids::{Offset, ProducerId};
-use ottla_protocol::record::{EndTxnMarker, RecordError};
 use ottla_client::mirror::batches::Batch;
 use ottla_client::mirror::comparison::records;
+use ottla_protocol::ids::{Offset, ProducerId};
+use ottla_protocol::record::{EndTxnMarker, RecordError};
 
 /// The keys that are followed at a time.
 const MAX_KEYS: usize = 3_000_000;

@@ -3,25 +3,27 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use clap::Args;
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{Offset, Timestamp};
-use serde_json::json;
-use ottla_client::{configs, Client, ClientError, OffsetSpec, PATIENCE, Retry, check};
 use ottla_client::configs::TOPIC;
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_runtime::computation::in_order::InOrder;
-use ottla_config::mirror_source::pattern;
-use ottla_config::mirror_topic;
 use ottla_client::mirror::new_mirrors::{Defaults, NewMirrors};
 use ottla_client::mirror::source_topic;
-use ottla_client::mirror::source_topic::{POLICY, SourceTopic, is_compacted, is_copied, is_internal, name_of};
+use ottla_client::mirror::source_topic::{
+    POLICY, SourceTopic, is_compacted, is_copied, is_internal, name_of,
+};
 use ottla_client::mirror::topic_settings::{Configs, Settings};
+use ottla_client::{Client, ClientError, OffsetSpec, Retry, TIMEOUT, check, configs};
+use ottla_config::mirror_source::pattern;
+use ottla_config::mirror_topic;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{Offset, Timestamp};
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_runtime::computation::in_order::InOrder;
+use serde_json::json;
 
-use super::{acls, group_configs};
 use super::brokers::Reports;
 use super::changes::{Changes, local_settings};
 use super::log_comparison::{Side, compare};
 use super::selection::{Selection, at_source, check_origin};
+use super::{acls, group_configs};
 use crate::cluster::layout::registered_brokers;
 use crate::configs::key_and_value;
 use crate::connect::{CommandError, notice};
@@ -199,7 +201,7 @@ impl<'a> Plan<'a> {
                 let brokers = registered_brokers(client)
                     .await?
                     .map_or(reports.answers.len(), |it| it.len());
-                Defaults::of(
+                Defaults::from_response(
                     &client.to_controller(&Defaults::request(&new), 7).await?,
                     brokers,
                 )
@@ -238,7 +240,7 @@ impl<'a> Plan<'a> {
                 .topics
             {
                 self.settings
-                    .insert(result.name.to_string(), Settings::of_new(&result));
+                    .insert(result.name.to_string(), Settings::from_created(&result));
                 if let Err(error) = check(
                     result.error_code,
                     result.error_message.as_ref(),
@@ -283,8 +285,10 @@ impl<'a> Plan<'a> {
         }
         for (topic, action) in self.topics.values() {
             match (action, settings.get(&topic.name)) {
-                (Action::Create | Action::Continue, Some(here)) => changes.of_topic(topic, here),
-                (Action::Keep, Some(here)) => changes.of_mirror(topic, here),
+                (Action::Create | Action::Continue, Some(here)) => {
+                    changes.compare_topic(topic, here)
+                }
+                (Action::Keep, Some(here)) => changes.compare_mirror(topic, here),
                 _ => {}
             }
         }
@@ -313,7 +317,7 @@ impl<'a> Plan<'a> {
 
     /// Waits until the leaders know the mirrors, so that the next command finds them.
     async fn settle(&self) {
-        let mut retry = Retry::within(PATIENCE / 3);
+        let mut retry = Retry::within(TIMEOUT / 3);
         while let Ok(known) = Reports::read(self.client).await.map(|it| it.mirrors()) {
             let mut started = self
                 .topics

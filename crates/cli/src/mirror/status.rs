@@ -1,10 +1,10 @@
 //! `ottla mirror status` and `ottla mirror resume`.
 
-use ottla_protocol::declared::ottla_mirror::{MirrorPartition, MirrorTopic, OttlaMirrorRequest};
-use serde_json::{Value, json};
 use ottla_client::Client;
-use ottla_runtime::computation::in_order::InOrder;
 use ottla_client::mirror::state::{Lag, WAITING, state_name};
+use ottla_protocol::declared::ottla_mirror::{MirrorPartition, MirrorTopic, OttlaMirrorRequest};
+use ottla_runtime::computation::in_order::InOrder;
+use serde_json::{Value, json};
 
 use super::brokers::Reports;
 use super::selection::{Selection, names};
@@ -72,7 +72,7 @@ pub(super) async fn show(
 
 /// The lag in records and in seconds. What is not known is null.
 fn lag(partitions: &[MirrorPartition]) -> [Value; 2] {
-    let lag = Lag::of(partitions);
+    let lag = Lag::from_partitions(partitions);
     let has_time = partitions.iter().all(|it| it.lag_ms >= 0);
     [
         json!((!lag.is_partial).then_some(lag.records)),

@@ -4,14 +4,16 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
+use ottla_client::configs::TOPIC;
+use ottla_client::mirror::source_topic::{POLICY, is_internal, leaders, name_of};
+use ottla_client::mirror::state::STOPPED;
+use ottla_client::{
+    Client, ClientError, OffsetSpec, Retry, TIMEOUT, configs, topic_name, topic_partition,
+};
 use ottla_protocol::declared::ottla_mirror::MirrorTopic;
 use ottla_protocol::ids::{Offset, TopicPartition};
-use serde_json::json;
-use ottla_client::{configs, Client, ClientError, OffsetSpec, PATIENCE, Retry, topic_name, topic_partition};
-use ottla_client::configs::TOPIC;
 use ottla_runtime::computation::in_order::InOrder;
-use ottla_client::mirror::state::STOPPED;
-use ottla_client::mirror::source_topic::{POLICY, is_internal, leaders, name_of};
+use serde_json::json;
 
 use super::brokers::Reports;
 use super::log_comparison::{Side, compare};
@@ -42,7 +44,7 @@ pub(super) async fn run(client: &Client, selection: &Selection) -> Result<Exit, 
     let reports = Reports::read(client).await?;
     let source = selection.connect(client, &reports).await?;
     let topics = select(client, &source, selection, &reports).await?;
-    let goals = Retry::within(PATIENCE).run(async || {
+    let goals = Retry::within(TIMEOUT).run(async || {
         let leaders = leaders(&source.metadata(Some(&topics), false).await?, &|_| true);
         source
             .list_offsets(&leaders, OffsetSpec::Latest, false)
@@ -184,7 +186,7 @@ async fn verify(
             check_origin(mirror, source, &topic).map_err(ClientError::Invalid)?;
         }
     }
-    let own = configs::of(&*client.any().await?, TOPIC, name).await?;
+    let own = configs::resource_configs(&*client.any().await?, TOPIC, name).await?;
     let is_compacted = configs::value(&own, POLICY).is_some_and(|it| it.contains("compact"));
     let mut sides = Side::both(client, source, name).await?;
     counts.has_records_here = sides[0].logs.values().any(|log| !log.is_empty());

@@ -2,21 +2,21 @@
 
 use std::cell::Cell;
 
-use ottla_protocol::ids::Timestamp;
 use ottla_client::producer::ProducerRecord;
 use ottla_client::schema_decoder::Side;
+use ottla_protocol::ids::Timestamp;
 
-use super::{json_values, MAX_RECORD, ProduceArgs, Stop};
 use super::json_values::{JsonValue, JsonValues, TrailingText};
 use super::lines::Delimiter;
 use super::placement::Placement;
 use super::router::Router;
 use super::schemas::Schemas;
-use crate::{connect, json, record_json};
+use super::{MAX_RECORD, ProduceArgs, Stop, json_values};
 use crate::connect::CommandError;
 use crate::json::Documents;
 use crate::record_json::ParsedRecord;
 use crate::timestamp_unit::WrongUnit;
+use crate::{connect, json, record_json};
 
 /// How records are written in the input.
 pub(super) struct Format {
@@ -137,7 +137,7 @@ impl Format {
     fn check_unit(&self, record: &ParsedRecord, line: u64) -> Result<(), Stop> {
         if self.checks_unit
             && let Some(timestamp) = record.timestamp
-            && let Some(unit) = WrongUnit::of(timestamp)
+            && let Some(unit) = WrongUnit::from_timestamp(timestamp)
         {
             return Err(Stop::Input(format!(
                 "line {line}: {}. --now replaces the timestamps, and --force keeps them",

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use ottla_protocol::ids::{Offset, TopicPartition};
-use tokio::time::timeout;
 use ottla_client::Client;
 use ottla_client::consumer::{Consumer, Position};
 use ottla_client::key_sample::KeySample;
+use ottla_protocol::ids::{Offset, TopicPartition};
+use tokio::time::timeout;
 
 use super::key_layout::{KeyLayout, StrayKeys};
 use crate::connect::CommandError;
@@ -43,7 +43,7 @@ pub(super) async fn sample(
         ControlFlow::Continue(())
     })
     .await?;
-    let sample = KeySample::of(keys.into_iter(), count);
+    let sample = KeySample::from_keys(keys.into_iter(), count);
     Ok(KeyLayout::new(&sample, is_whole, count))
 }
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 
+use ottla_client::key_sample::KeySample;
 use ottla_protocol::partitioner::Partitioner;
 use thiserror::Error;
-use ottla_client::key_sample::KeySample;
 
 /// Why the partition of a key is not known.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
@@ -107,7 +107,7 @@ mod tests {
     const COUNT: usize = 12;
 
     fn layout(keys: &[Vec<u8>], place: impl Fn(&[u8]) -> usize, is_whole: bool) -> KeyLayout {
-        let sample = KeySample::of(keys.iter().map(|it| (it.clone(), place(it))), COUNT);
+        let sample = KeySample::from_keys(keys.iter().map(|it| (it.clone(), place(it))), COUNT);
         KeyLayout::new(&sample, is_whole, COUNT)
     }
 

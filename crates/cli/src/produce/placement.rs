@@ -2,9 +2,9 @@
 
 use std::cell::Cell;
 
-use ottla_protocol::partitioner::Partitioner;
 use ottla_client::dead_letter;
 use ottla_client::producer::ProducerRecord;
+use ottla_protocol::partitioner::Partitioner;
 
 use crate::connect::notice;
 

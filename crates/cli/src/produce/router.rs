@@ -5,12 +5,12 @@
 
 use std::fmt::Display;
 
-use ottla_protocol::ids::Timestamp;
 use ottla_client::Client;
 use ottla_client::producer::{Producer, ProducerRecord};
+use ottla_protocol::ids::Timestamp;
 
-use super::{Stop, inspection};
 use super::key_layout::{KeyLayout, StrayKeys, Unsure};
+use super::{Stop, inspection};
 
 pub(super) struct Router<'a> {
     pub(super) producer: Producer<'a>,
@@ -40,7 +40,7 @@ struct HeldRecord {
 }
 
 impl HeldRecord {
-    fn of(record: &ProducerRecord<'_>) -> Self {
+    fn from_record(record: &ProducerRecord<'_>) -> Self {
         let headers = record.headers.iter();
         let headers = headers.map(|(key, value)| (key.to_vec(), value.map(<[u8]>::to_vec)));
         Self {
@@ -132,7 +132,7 @@ impl<'a> Router<'a> {
             Route::To(partition) => std::slice::from_ref(partition),
             Route::ToEach(partitions) => partitions,
             Route::Unknown => {
-                self.held.push(HeldRecord::of(record));
+                self.held.push(HeldRecord::from_record(record));
                 return Ok(());
             }
         };

@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use clap::Args;
-use ottla_schema::{wire, Schema, Subject};
-use ottla_schema::wire::SchemaId;
-use uuid::Uuid;
 use ottla_client::schema_decoder::{SchemaSource, Side};
 use ottla_client::schema_registry::{escaped, versions_path};
+use ottla_schema::wire::SchemaId;
+use ottla_schema::{Schema, Subject, wire};
+use uuid::Uuid;
 
 use crate::connect::{CommandError, notice};
 use crate::registry::RegistryArgs;

@@ -5,24 +5,26 @@
 use std::collections::{BTreeMap, HashSet};
 use std::ops::ControlFlow;
 
+use ottla_client::consumer::{Consumer, Position};
+use ottla_client::internal_produce::{BY_NAME, produce_request};
+use ottla_client::{
+    Client, ClientError, OffsetSpec, Retry, TIMEOUT, check, is_unknown, topic_partition,
+};
+use ottla_config::remote_storage::MetadataTopicSettings;
+use ottla_metadata::tier_metadata::creatable;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{PartitionIndex, TopicId};
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::record::BatchBuilder;
+use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_tiering::PartitionId;
 use ottla_tiering::catalog::Catalog;
 use ottla_tiering::record::{MetadataRecord, TOPIC};
-use ottla_client::consumer::{Consumer, Position};
-use ottla_client::{Client, ClientError, OffsetSpec, PATIENCE, Retry, check, is_unknown, topic_partition};
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_config::remote_storage::MetadataTopicSettings;
-use ottla_client::internal_produce::{BY_NAME, produce_request};
-use ottla_metadata::tier_metadata::creatable;
 
-use crate::{connect, visibility};
 use crate::connect::{CommandError, ConnectArgs};
 use crate::exit::Exit;
 use crate::topic::TIMEOUT_MS;
+use crate::{connect, visibility};
 
 const CREATE_TOPICS_VERSION: i16 = 7;
 
@@ -113,7 +115,7 @@ impl MetadataTopic<'_> {
             self.create(client).await?;
             let names = [TOPIC.to_owned()];
             // The broker that is asked may not know a new topic yet.
-            let mut retry = Retry::within(PATIENCE);
+            let mut retry = Retry::within(TIMEOUT);
             let mut leaders = loop {
                 match client.leaders(&names).await {
                     Err(error) if retry.wait_because(&error.to_string()).await => {}
@@ -128,7 +130,7 @@ impl MetadataTopic<'_> {
                 }
                 let index = partition.metadata_partition(count) as i32;
                 let request = produce_request(TOPIC, index, &batch.build().map_err(failed)?);
-                let mut retry = Retry::within(PATIENCE);
+                let mut retry = Retry::within(TIMEOUT);
                 loop {
                     let sent = async {
                         let leader = leaders.get(&topic_partition(TOPIC, index));

@@ -1,8 +1,8 @@
 //! What a topic must allow so that it takes all records of a backup, although its configs may have changed since.
 
+use ottla_client::producer::ProducerRecord;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::record::BatchBuilder;
-use ottla_client::producer::ProducerRecord;
 
 /// More than a batch with one record needs besides its key, value and headers, also with the frame of a codec.
 const BATCH_OVERHEAD: usize = 200;

@@ -2,13 +2,13 @@
 
 use std::fmt::Display;
 
+use ottla_client::producer::{Producer, ProducerRecord};
 use ottla_protocol::compression::Compression;
 use ottla_protocol::record::ValidBatch;
 use ottla_storage::backup::{BackupLog, Committed};
 use ottla_storage::fs::OpenMode;
 use ottla_storage::inspect::{Batch, BatchWalk};
 use ottla_storage::{Fs, OsFs};
-use ottla_client::producer::{Producer, ProducerRecord};
 
 use super::demand::Demand;
 use crate::connect::CommandError;

@@ -2,11 +2,11 @@
 
 use std::io;
 
+use ottla_config::BrokerConfig;
+use ottla_config::topic::is_tiered;
 use ottla_storage::OsFs;
 use ottla_storage::backup::Backup;
 use ottla_tiering::backup::missing_records;
-use ottla_config::BrokerConfig;
-use ottla_config::topic::is_tiered;
 
 use super::Failure;
 use crate::backup_metadata::metadata;

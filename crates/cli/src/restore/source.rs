@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use ottla_storage::backup::{Backup, BackupLog, Committed};
-use ottla_storage::{OsFs, partition_metadata};
 use ottla_config::topic::is_tiered;
 use ottla_config::topic_name;
+use ottla_storage::backup::{Backup, BackupLog, Committed};
+use ottla_storage::{OsFs, partition_metadata};
 
 use super::{Failure, damaged};
 use crate::backup_metadata::metadata;

@@ -2,26 +2,26 @@
 
 use std::collections::BTreeMap;
 
+use ottla_client::record_counts::Tail;
+use ottla_client::{Client, ClientError, Retry, TIMEOUT, check, is_unknown, topic_name};
+use ottla_config::topic::is_grace_mode;
 use ottla_config::{key_name, mirror_topic, schema_validation};
 use ottla_protocol::declared::ottla_restore::OttlaRestoreRequest;
 use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use ottla_client::record_counts::Tail;
-use ottla_client::{Client, ClientError, PATIENCE, Retry, check, is_unknown, topic_name};
 use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_config::topic::is_grace_mode;
 use ottla_telemetry::log::rfc3339;
 
 use super::demand::Demand;
 use super::records;
 use super::source::Source;
-use crate::{configs, place};
 use crate::configs::{Change, OF_TOPIC, TOPIC};
 use crate::connect::CommandError;
 use crate::place::Place;
 use crate::topic::{TIMEOUT_MS, creatable_config, wait_for_partitions};
+use crate::{configs, place};
 
 const NO_LIMIT: &str = "9223372036854775807";
 const RETENTION: &str = "retention.ms";
@@ -92,7 +92,7 @@ impl Target {
             }
             ends.insert(partition, located.end);
         }
-        let configs = configs::of(&*client.any().await?, TOPIC, name).await?;
+        let configs = configs::resource_configs(&*client.any().await?, TOPIC, name).await?;
         if configs::value(&configs, mirror_topic::SOURCE).is_some() {
             return Err(CommandError::Failed(format!(
                 "topic {name} is a mirror, which takes no records before `ottla mirror promote`"
@@ -170,7 +170,7 @@ async fn ask_for_exemption(client: &Client, name: &str) -> Result<(), ClientErro
         }
         Ok::<_, ClientError>(())
     };
-    Retry::within(PATIENCE).run(attempt).await
+    Retry::within(TIMEOUT).run(attempt).await
 }
 
 fn alter_command(name: &str, changes: &[Change]) -> String {

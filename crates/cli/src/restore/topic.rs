@@ -2,10 +2,10 @@
 //!
 //! Partitions, order, keys, values, headers, timestamps and compression stay. Offsets cannot: the broker assigns them.
 
-use ottla_protocol::compression::Compression;
-use serde_json::json;
 use ottla_client::producer::Producer;
 use ottla_client::{Client, OffsetSpec, topic_partition};
+use ottla_protocol::compression::Compression;
+use serde_json::json;
 
 use super::source::Source;
 use super::target::Target;

@@ -2,18 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
+use ottla_config::topic_name::CLUSTER_METADATA;
+use ottla_controller::offline;
+use ottla_metadata::random_id::new_id;
+use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_storage::backup::{Backup, DOWNLOAD, DataDirs, replace};
 use ottla_storage::inspect::verify::Severity;
 use ottla_storage::inspect::verify::dir::verify_dir;
 use ottla_storage::log_dir::in_use;
 use ottla_storage::{MetaProperties, OsFs, meta_properties};
+use ottla_telemetry::log::rfc3339;
 use ottla_text::size;
 use serde_json::json;
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_controller::offline;
-use ottla_metadata::random_id::new_id;
-use ottla_config::topic_name::CLUSTER_METADATA;
-use ottla_telemetry::log::rfc3339;
 
 use super::{Failure, RestoreArgs, damaged, remote_segments, unreadable};
 use crate::backup::backup_name;

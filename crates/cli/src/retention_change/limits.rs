@@ -40,11 +40,11 @@ pub(crate) struct Alteration<'a> {
 impl Limits {
     /// From the described configs of a topic.
     pub(super) fn current(configs: &[DescribeConfigsResourceResult]) -> Self {
-        Self::of(KEYS.map(|[key, _]| configs::value(configs, key)), 0)
+        Self::from_configs(KEYS.map(|[key, _]| configs::value(configs, key)), 0)
     }
 
     /// From the values of [`KEYS`].
-    fn of([policy, ms, bytes]: [Option<&str>; 3], default_ms: i64) -> Self {
+    fn from_configs([policy, ms, bytes]: [Option<&str>; 3], default_ms: i64) -> Self {
         let policy = policy.unwrap_or("delete");
         let limit = |value: Option<&str>, default: i64| {
             let limit = value.and_then(|it| it.trim().parse().ok());
@@ -109,7 +109,7 @@ impl<'a> Alteration<'a> {
             let layers = others.chain(new.as_deref().map(|it| (self.source, it)));
             layers.min().map(|(_, value)| value)
         });
-        Limits::of(values, default_ms)
+        Limits::from_configs(values, default_ms)
     }
 }
 
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn retention_begins_to_apply_with_the_policy() {
-        let with = |policy| Limits::of([Some(policy), Some("7"), Some("-1")], 0);
+        let with = |policy| Limits::from_configs([Some(policy), Some("7"), Some("-1")], 0);
         let stricter = |new, old| with(new).stricter_than(with(old));
         assert_eq!(stricter("compact,delete", "compact").ms, Some(7));
         assert!(stricter("compact", "delete").compacts);

@@ -7,22 +7,22 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use clap::Args;
+use ottla_client::consumer::{Consumer, Position};
+use ottla_client::schema_decoder::{Decoder, Side, is_of_record};
+use ottla_client::{Client, Selection};
 use ottla_protocol::record::Record;
 use ottla_schema::wire::SchemaId;
 use ottla_schema::{Error, Schema, Subject};
 use serde_json::json;
-use ottla_client::consumer::{Consumer, Position};
-use ottla_client::schema_decoder::{Decoder, Side, is_of_record};
-use ottla_client::{Client, Selection};
 
 use super::file::SchemaFile;
-use crate::{connect, place};
 use crate::connect::{CommandError, Common};
 use crate::exit::Exit;
 use crate::place::{Place, Readers};
 use crate::progress::Progress;
 use crate::registry::RegistryArgs;
 use crate::table::{Table, report};
+use crate::{connect, place};
 
 #[derive(Args, Debug)]
 pub(crate) struct CheckArgs {
@@ -78,7 +78,7 @@ async fn check(client: &Client, args: &CheckArgs) -> Result<Exit, CommandError> 
         tallies: BTreeMap::new(),
     };
     // Consumers get the records of open and aborted transactions too, unless they ask not to.
-    let topics = Selection::of_topics(std::slice::from_ref(&args.topic));
+    let topics = Selection::from_topics(std::slice::from_ref(&args.topic));
     let located =
         place::locate_for(args.from, client, &topics, Readers::Uncommitted, &|_| true).await?;
     let positions = located.into_iter().map(|(partition, it)| {
@@ -123,7 +123,7 @@ impl Check<'_> {
             Some((id, self.writers.schema(id, self.subject.clone())?, payload))
         });
         let (id, verdict) = match written {
-            None if self.side.of(record).is_none() => return Ok(()),
+            None if self.side.bytes_in(record).is_none() => return Ok(()),
             None => (None, Err("it names no schema".to_owned())),
             Some((id, Ok(writer), payload)) => (Some(id), self.reader.read(&writer, &payload)),
             Some((_, Err(error), _)) if is_of_record(&error) => (None, Err(error.message)),

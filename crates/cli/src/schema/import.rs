@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use hyper::Method;
+use ottla_client::schema_registry::{RegistryClient, RegistryError, escaped, versions_path};
 use ottla_schema::{Definition, PLACEHOLDER, Subject};
 use serde_json::{Value, json};
-use ottla_client::schema_registry::{RegistryClient, RegistryError, escaped, versions_path};
 
 use crate::connect::{CommandError, notice};
 use crate::exit::Exit;

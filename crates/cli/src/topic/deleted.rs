@@ -1,9 +1,9 @@
 //! `ottla topic list --deleted`: the topics in the trash of an Ottla broker.
 
-use ottla_protocol::ResponseError;
-use serde_json::Value;
 use ottla_client::{Client, check};
 use ottla_metadata::deleted_topic::LISTING;
+use ottla_protocol::ResponseError;
+use serde_json::Value;
 
 use crate::configs;
 use crate::configs::TOPIC;

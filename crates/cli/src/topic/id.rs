@@ -1,10 +1,10 @@
 //! The id of a topic, by which a deletion tells it from a later one with the same name.
 
+use ottla_client::{Client, ClientError, Connection, check, topic_name};
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::messages::MetadataRequest;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use uuid::Uuid;
-use ottla_client::{Client, ClientError, Connection, check, topic_name};
 
 /// The id that a broker has for a topic. It is nil in clusters that are too old for topic ids.
 pub(super) async fn topic_id(broker: &Connection, topic: &str) -> Result<Uuid, ClientError> {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_protocol::messages::MetadataResponse;
 use ottla_client::{Client, ClientError, Move, broker_ids, check, topic_partition};
+use ottla_protocol::messages::MetadataResponse;
 
 use super::{PROPAGATION, replicas, stale_elr};
 use crate::cluster::{demoted_brokers, is_drained, layout};

@@ -3,9 +3,9 @@
 //! A broker of this release refuses such a partition itself, but starts the others of the request, and other brokers
 //! refuse nothing. Controllers that are not affected never list a broker without a replica, so their kind does not matter.
 
+use ottla_client::{Client, Move, broker_ids, topic_name};
 use ottla_protocol::messages::DescribeTopicPartitionsRequest;
 use ottla_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
-use ottla_client::{Client, Move, broker_ids, topic_name};
 
 use crate::configs;
 use crate::configs::TOPIC;
@@ -40,7 +40,7 @@ pub(super) async fn check(
         let Some(broker) = one.added().into_iter().find(|id| listed.contains(id)) else {
             continue;
         };
-        let settings = configs::of(&connection, TOPIC, &partition.topic).await?;
+        let settings = configs::resource_configs(&connection, TOPIC, &partition.topic).await?;
         if configs::value(&settings, "unclean.leader.election.enable") == Some("true") {
             return Ok(());
         }

@@ -5,14 +5,18 @@
 
 use std::collections::BTreeMap;
 
+use ottla_client::{
+    Client, ClientError, Retry, Selection, TIMEOUT, check, topic_name, topic_partition,
+};
 use ottla_protocol::ids::{LeaderEpoch, Offset, TopicPartition};
-use ottla_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use ottla_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
 use ottla_protocol::messages::{BrokerId, DeleteRecordsRequest};
 use ottla_protocol::{ResponseError, deletion_fields};
-use uuid::Uuid;
-use ottla_client::{Client, ClientError, PATIENCE, Retry, Selection, check, topic_name, topic_partition};
 use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_telemetry::log::rfc3339;
+use uuid::Uuid;
 
 use super::id::topic_id;
 use crate::connect::CommandError;
@@ -41,9 +45,9 @@ pub(super) async fn run(
         .iter()
         .map(|index| topic_partition(topic, *index));
     let wanted = if partitions.is_empty() {
-        Selection::of_topics(&topics)
+        Selection::from_topics(&topics)
     } else {
-        Selection::of_partitions(named.collect())
+        Selection::from_partitions(named.collect())
     };
     if let Place::At(time) = before
         && time.0 > SystemClock.now().0 + CLOCK_TOLERANCE_MS
@@ -89,7 +93,7 @@ pub(super) async fn run(
     }
     if execute {
         let attempt = async || delete_records(client, topic, id, &offsets, &epochs).await;
-        Retry::within(PATIENCE).run(attempt).await?;
+        Retry::within(TIMEOUT).run(attempt).await?;
     }
     table.print()?;
     if !execute {
@@ -118,7 +122,7 @@ async fn delete_records(
     epochs: &BTreeMap<i32, LeaderEpoch>,
 ) -> Result<(), ClientError> {
     let mut by_leader = BTreeMap::<BrokerId, Vec<DeleteRecordsPartition>>::new();
-    let trimmed = Selection::of_partitions(offsets.keys().cloned().collect());
+    let trimmed = Selection::from_partitions(offsets.keys().cloned().collect());
     for (partition, leader) in client.leaders_in(&trimmed).await? {
         let mut wanted = DeleteRecordsPartition::default()
             .with_partition_index(partition.partition.0)

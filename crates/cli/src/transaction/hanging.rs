@@ -2,16 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use ottla_client::mirror::batches::is_mirrored;
+use ottla_client::{Client, ClientError, Retry, TIMEOUT, check, topic_name, topic_partition};
 use ottla_protocol::ids::{ProducerId, TopicPartition};
 use ottla_protocol::messages::describe_producers_request::TopicRequest;
 use ottla_protocol::messages::describe_producers_response::ProducerState;
 use ottla_protocol::messages::describe_transactions_response::TransactionState;
-use ottla_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use ottla_protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic,
+};
 use ottla_protocol::messages::{BrokerId, DescribeProducersRequest, WriteTxnMarkersRequest};
-use serde_json::json;
-use ottla_client::{Client, ClientError, PATIENCE, Retry, check, topic_name, topic_partition};
-use ottla_client::mirror::batches::is_mirrored;
 use ottla_telemetry::events::words::counted;
+use serde_json::json;
 
 use super::{coordinators, time, transactions};
 use crate::connect::CommandError;
@@ -75,7 +77,7 @@ pub(super) async fn abort(client: &Client, producer: i64, json: bool) -> Result<
 async fn find(client: &Client) -> Result<Open, CommandError> {
     visibility::require_all_transactions(client).await?;
     visibility::require_all_topics(client).await?;
-    let retry = Retry::within(PATIENCE);
+    let retry = Retry::within(TIMEOUT);
     let before = retry.run(async || open_in_partitions(client).await).await?;
     let known = retry
         .run(async || known_to_coordinators(client).await)

@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use ottla_client::{ClientConfig, Connection, Retry, TIMEOUT, still_trying};
+use ottla_config::BrokerConfig;
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::Request;
 use ottla_protocol::messages::AlterUserScramCredentialsResponse;
-use ottla_storage::meta_properties;
-use ottla_client::{ClientConfig, Connection, PATIENCE, Retry, still_trying};
-use ottla_config::BrokerConfig;
 use ottla_security::sasl::scram::credential::MECHANISMS;
+use ottla_storage::meta_properties;
 
 use super::{check_all, describe, mechanisms_of_one, upsertions};
 use crate::connect::notice;
@@ -80,7 +80,7 @@ async fn ask<R: Request<Response: Send + 'static>>(
     request: &R,
     counts: impl Fn(&R::Response) -> bool,
 ) -> Result<R::Response, String> {
-    let mut retry = Retry::within(PATIENCE);
+    let mut retry = Retry::within(TIMEOUT);
     loop {
         let mut reasons = Vec::new();
         for controller in &client.bootstrap {

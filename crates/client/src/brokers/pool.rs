@@ -3,9 +3,9 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use ottla_storage::lock::lock;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
-use ottla_storage::lock::lock;
 
 /// Maximum number of connections of a pool. Further requests wait for one of them.
 const MAX_CONNECTIONS: usize = 256;

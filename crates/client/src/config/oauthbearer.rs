@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_runtime::computation::spawn;
 use ottla_config::sasl::jaas_context::JaasContext;
 use ottla_config::sasl::provider_url::{ALLOW_HTTP, unencrypted};
 use ottla_config::sasl::strimzi;
 use ottla_config::sasl::strimzi_options::StrimziOptions;
 use ottla_config::{Endpoint, Password, StoreConfig, SystemProperties, java_security};
+use ottla_runtime::computation::spawn;
 use ottla_security::sasl::oauthbearer::client_credentials::ClientCredentials;
 use ottla_security::sasl::oauthbearer::msk_iam::MskIam;
 use ottla_security::sasl::oauthbearer::token_source::{NoToken, Provider, TokenSource};

@@ -1,8 +1,8 @@
 //! Connections to servers that are old, or no Kafka brokers.
 
+use ottla_config::{Password, SaslMechanism};
 use ottla_protocol::messages::{MetadataRequest, ProduceRequest};
 use tokio::net::TcpListener;
-use ottla_config::{Password, SaslMechanism};
 
 use super::*;
 

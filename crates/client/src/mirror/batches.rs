@@ -23,7 +23,7 @@ pub fn is_mirrored(id: ProducerId) -> bool {
 pub struct ProducerIds(i64);
 
 impl ProducerIds {
-    pub fn of_cluster(cluster_id: &str) -> Self {
+    pub fn for_cluster(cluster_id: &str) -> Self {
         let hash = Sha256::digest(cluster_id)
             .iter()
             .take(8)
@@ -140,12 +140,7 @@ pub fn may_lack_marker(
 }
 
 /// Adds the mirror's form of `batches` to `out`.
-pub fn rewrite(
-    batches: &[Batch<'_>],
-    ids: ProducerIds,
-    epoch: LeaderEpoch,
-    out: &mut Vec<u8>,
-) {
+pub fn rewrite(batches: &[Batch<'_>], ids: ProducerIds, epoch: LeaderEpoch, out: &mut Vec<u8>) {
     for &Batch { mut header, body } in batches {
         header.set_leader_epoch(epoch);
         let id = ids.map(header.producer_id());

@@ -1,13 +1,15 @@
 //! The replicas of a mirror, and the configs that it gets only once. It is as safe as its source, as far as this cluster
 //! allows, and never less safe than an ordinary topic here unless the source's topic asks for that.
 
+use ottla_config::mirror_topic::{ORIGIN, Origin, SOURCE};
+use ottla_config::topic::{REMOTE_STORAGE_ENABLE, validate_topic_value};
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
-use ottla_config::mirror_topic::{ORIGIN, Origin, SOURCE};
-use ottla_config::topic::{REMOTE_STORAGE_ENABLE, validate_topic_value};
 
-use super::source_topic::{PARTITIONS_PER_REQUEST, SourceTopic, TOPICS_PER_REQUEST, is_compacted, is_copied};
+use super::source_topic::{
+    PARTITIONS_PER_REQUEST, SourceTopic, TOPICS_PER_REQUEST, is_compacted, is_copied,
+};
 use super::topic_settings::{Configs, Settings};
 use crate::topic_name;
 
@@ -56,13 +58,13 @@ impl Defaults {
             .with_validate_only(true)
     }
 
-    pub fn of(response: &CreateTopicsResponse, brokers: usize) -> Self {
+    pub fn from_response(response: &CreateTopicsResponse, brokers: usize) -> Self {
         let validated = response
             .topics
             .iter()
             .find(|it| it.error_code == 0 && it.replication_factor > 0);
         Self {
-            settings: validated.map(Settings::of_new).unwrap_or_default(),
+            settings: validated.map(Settings::from_created).unwrap_or_default(),
             brokers,
         }
     }

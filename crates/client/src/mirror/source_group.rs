@@ -7,11 +7,13 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::describe_share_group_offsets::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup};
+use ottla_protocol::declared::describe_share_group_offsets::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+};
+use ottla_protocol::group_type::GroupType;
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_protocol::messages::{BrokerId, GroupId, ListGroupsRequest, OffsetFetchRequest};
 use ottla_runtime::computation::in_order::InOrder;
-use ottla_protocol::group_type::GroupType;
 
 use crate::{Client, ClientError, Connection, check};
 

@@ -2,19 +2,19 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use ottla_config::mirror_topic;
+use ottla_config::mirror_topic::{ORIGIN, Origin, WITHOUT_CONFIGS};
+use ottla_config::topic::validate_topic_value;
 use ottla_protocol::ids::TopicPartition;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use ottla_protocol::messages::{BrokerId, MetadataResponse};
 use uuid::Uuid;
-use ottla_config::mirror_topic;
-use ottla_config::mirror_topic::{ORIGIN, Origin, WITHOUT_CONFIGS};
-use ottla_config::topic::validate_topic_value;
 
 use super::topic_settings;
 use super::topic_settings::{Configs, MAX_DIFFERENCE, Settings};
-use crate::{configs, Client, ClientError, Connection, check, topic_name, topic_partition};
 use crate::configs::{OF_TOPIC, TOPIC};
+use crate::{Client, ClientError, Connection, check, configs, topic_name, topic_partition};
 
 pub const POLICY: &str = "cleanup.policy";
 const DELAY: &str = "ottla.delivery.delay.ms";
@@ -71,7 +71,7 @@ impl SourceTopic {
             id: topic.topic_id,
             partitions: topic.partitions.len(),
             configs,
-            settings: Settings::of(topic, &[]),
+            settings: Settings::from_described(topic, &[]),
             own_configs: Configs::new(),
         }
     }
@@ -155,7 +155,7 @@ pub async fn read(
             return topic;
         };
         topic.configs = topic.configs.and_then(|_| copied_configs(described, own));
-        topic.settings = Settings::of(listed, &described.configs);
+        topic.settings = Settings::from_described(listed, &described.configs);
         let set = described
             .configs
             .iter()

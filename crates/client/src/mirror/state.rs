@@ -33,7 +33,7 @@ pub struct Lag {
 }
 
 impl Lag {
-    pub fn of<'a>(partitions: impl IntoIterator<Item = &'a MirrorPartition>) -> Self {
+    pub fn from_partitions<'a>(partitions: impl IntoIterator<Item = &'a MirrorPartition>) -> Self {
         partitions
             .into_iter()
             .fold(Self::default(), |sum, it| Self {
@@ -45,4 +45,3 @@ impl Lag {
             })
     }
 }
-

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use ottla_config::mirror_source::PREFIX;
+use ottla_config::mirror_topic::WITHOUT_CONFIGS;
 use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use ottla_config::mirror_source::PREFIX;
-use ottla_config::mirror_topic::WITHOUT_CONFIGS;
 
 use crate::configs::value;
 
@@ -26,7 +26,10 @@ pub struct Settings {
 }
 
 impl Settings {
-    pub fn of(topic: &MetadataResponseTopic, configs: &[DescribeConfigsResourceResult]) -> Self {
+    pub fn from_described(
+        topic: &MetadataResponseTopic,
+        configs: &[DescribeConfigsResourceResult],
+    ) -> Self {
         let fewest = topic
             .partitions
             .iter()
@@ -39,7 +42,7 @@ impl Settings {
         }
     }
 
-    pub fn of_new(topic: &CreatableTopicResult) -> Self {
+    pub fn from_created(topic: &CreatableTopicResult) -> Self {
         let configs = topic.configs.iter().flatten();
         let configs =
             configs.filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string())));

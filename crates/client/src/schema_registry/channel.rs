@@ -6,12 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::{Method, Request, Response};
 use ottla_http::{Client, read_body};
+use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_schema::limits::MAX_LIST_BYTES;
+use ottla_security::http_get::HttpError;
 use rustls::ClientConfig;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{Instant, timeout_at};
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_security::http_get::HttpError;
 
 use crate::still_trying;
 use crate::still_trying::UNANSWERED;

@@ -47,7 +47,10 @@ fn most_specific_layer_wins() {
         assert_eq!(entry.synonyms.len(), synonyms, "{entry:?}");
     }
     let default = BrokerConfig::default();
-    let entry = describe_topic(topic_key("retention.ms").unwrap(), &Layers::of(&default));
+    let entry = describe_topic(
+        topic_key("retention.ms").unwrap(),
+        &Layers::from_config(&default),
+    );
     assert_eq!(
         (entry.value.as_deref(), entry.source),
         (Some("604800000"), ConfigSource::Default)
@@ -90,7 +93,7 @@ fn invalid_dynamic_values_are_ignored() {
     let broker = map(&[("log.segment.bytes", "1"), ("message.max.bytes", "many")]);
     let config = topic_config(&Layers {
         broker: &broker,
-        ..Layers::of(&fixed)
+        ..Layers::from_config(&fixed)
     });
     assert_eq!(
         (config.segment_bytes, config.max_message_bytes),
@@ -105,7 +108,7 @@ fn dynamic_configs_override_broker_settings() {
     let cluster = map(&[("max.connections", "20"), ("num.partitions", "9")]);
     let layers = Layers {
         cluster: &cluster,
-        ..Layers::of(&fixed)
+        ..Layers::from_config(&fixed)
     };
     let config = broker_config(&layers);
     assert_eq!(
@@ -133,7 +136,10 @@ fn dynamic_configs_override_broker_settings() {
 #[test]
 fn sensitive_values_are_not_described() {
     let fixed = BrokerConfig::with_overrides([("ssl.keystore.password", "s3cret")]).unwrap();
-    let entry = describe_broker(key("ssl.keystore.password").unwrap(), &Layers::of(&fixed));
+    let entry = describe_broker(
+        key("ssl.keystore.password").unwrap(),
+        &Layers::from_config(&fixed),
+    );
     assert_eq!(
         (entry.value, entry.source),
         (None, ConfigSource::StaticBroker)
@@ -196,10 +202,10 @@ fn stored_values_that_cannot_take_effect_are_neither_used_nor_shown() {
     let layers = Layers {
         broker: &broker,
         cluster: &cluster,
-        ..Layers::of(&fixed)
+        ..Layers::from_config(&fixed)
     };
     let describe = |name, layers| describe_broker(crate::key(name).unwrap(), layers);
-    let plain = Layers::of(&fixed);
+    let plain = Layers::from_config(&fixed);
     for name in [
         "log.retention.ms",
         "log.roll.ms",
@@ -225,7 +231,7 @@ fn a_stored_retention_in_hours_keeps_its_records() {
     );
     let layers = Layers {
         cluster: &cluster,
-        ..Layers::of(&fixed)
+        ..Layers::from_config(&fixed)
     };
     assert_eq!(topic_config(&layers).retention_ms, 8760 * 3_600_000);
 }
@@ -252,7 +258,7 @@ fn the_internal_segment_size_wins_and_is_shown_only_if_it_is_set() {
         topic.extend(internal.map(|text| (INTERNAL_SEGMENT_BYTES.to_owned(), text.to_owned())));
         let layers = Layers {
             topic: &topic,
-            ..Layers::of(&fixed)
+            ..Layers::from_config(&fixed)
         };
         assert_eq!(topic_config(&layers).segment_bytes, expected);
         let mut shown = crate::topic::shown_keys(&topic);

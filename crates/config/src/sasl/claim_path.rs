@@ -13,7 +13,7 @@ enum Step {
 
 impl ClaimPath {
     /// A claim at the top of a token, whatever characters its name has.
-    pub fn of_name(name: &str) -> Self {
+    pub fn from_name(name: &str) -> Self {
         Self(vec![Step::Field(name.to_owned())])
     }
 

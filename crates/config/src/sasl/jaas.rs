@@ -137,7 +137,7 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    pub(super) fn of_file(text: &'a str) -> Self {
+    pub(super) fn for_file(text: &'a str) -> Self {
         Self {
             is_file: true,
             ..Self::new(text)

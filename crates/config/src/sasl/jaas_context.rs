@@ -34,19 +34,19 @@ pub struct JaasContext {
 
 impl JaasContext {
     /// The context of a client; `text` is its `sasl.jaas.config`.
-    pub fn of_client(
+    pub fn for_client(
         text: &str,
         file: impl FnOnce() -> Option<JaasFile>,
         properties: &SystemProperties,
     ) -> Result<Option<Self>, String> {
         let context = match text {
-            "" => Self::of_file(file().as_ref(), &["KafkaClient"])?,
-            text => Some(Self::of_key(key_name!("sasl.jaas.config"), text, false)?),
+            "" => Self::from_file(file().as_ref(), &["KafkaClient"])?,
+            text => Some(Self::from_key(key_name!("sasl.jaas.config"), text, false)?),
         };
         context.map(|found| found.allowed(properties)).transpose()
     }
 
-    fn of_key(key: &str, text: &str, is_shared: bool) -> Result<Self, String> {
+    fn from_key(key: &str, text: &str, is_shared: bool) -> Result<Self, String> {
         let module = jaas::parse(text).map_err(|error| format!("{key}: {error}"))?;
         Ok(Self {
             place: key.to_owned(),
@@ -55,7 +55,7 @@ impl JaasContext {
         })
     }
 
-    fn of_file(file: Option<&JaasFile>, names: &[&str]) -> Result<Option<Self>, String> {
+    fn from_file(file: Option<&JaasFile>, names: &[&str]) -> Result<Option<Self>, String> {
         let section = file.map_or(Ok(None), |file| file.section(names))?;
         Ok(section.map(|(place, modules)| Self {
             place,
@@ -118,12 +118,12 @@ impl BrokerConfig {
     ) -> Result<Option<JaasContext>, String> {
         let listener = listener.to_ascii_lowercase();
         let of_key = |key: &str, is_shared| match &self.setting(key)?.value {
-            Value::Password(text) => Some(JaasContext::of_key(key, text.reveal(), is_shared)),
+            Value::Password(text) => Some(JaasContext::from_key(key, text.reveal(), is_shared)),
             _ => None,
         };
         let of_file = || {
             let own = format!("{listener}.KafkaServer");
-            JaasContext::of_file(self.jaas_file(), &[&own, "KafkaServer"]).transpose()
+            JaasContext::from_file(self.jaas_file(), &[&own, "KafkaServer"]).transpose()
         };
         let (prefix, mechanism) = (
             format!("listener.name.{listener}"),

@@ -50,7 +50,7 @@ pub fn parse(
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let line_ends = text.chars().enumerate().filter(|(_, next)| *next == '\n');
     let mut parser = Parser {
-        tokens: Tokens::of_file(&text),
+        tokens: Tokens::for_file(&text),
         line_ends: line_ends.map(|(index, _)| index + 1).collect(),
         property,
     };

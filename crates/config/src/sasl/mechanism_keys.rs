@@ -12,7 +12,7 @@ pub(super) fn max_reauth(
     listener: &str,
     mechanism: &str,
 ) -> Option<Duration> {
-    let value = of_mechanism(config, listener, mechanism, "connections.max.reauth.ms");
+    let value = mechanism_value(config, listener, mechanism, "connections.max.reauth.ms");
     let ms = value.and_then(|value| value.as_i64())?;
     u64::try_from(ms)
         .ok()
@@ -26,10 +26,10 @@ pub(super) fn callback_handler(
     listener: &str,
     mechanism: &str,
 ) -> Option<String> {
-    of_mechanism(config, listener, mechanism, HANDLER).map(|class| class.to_string())
+    mechanism_value(config, listener, mechanism, HANDLER).map(|class| class.to_string())
 }
 
-fn of_mechanism(
+fn mechanism_value(
     config: &BrokerConfig,
     listener: &str,
     mechanism: &str,

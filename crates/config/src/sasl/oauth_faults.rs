@@ -21,7 +21,7 @@ impl BrokerConfig {
                 config: self,
                 listener,
             };
-            let faults = of_claims(&keys).into_iter().chain(of_urls(&keys));
+            let faults = claim_faults(&keys).into_iter().chain(url_faults(&keys));
             faults.map(move |fault| format!("listener {listener}: {fault}"))
         });
         // Strimzi's two mechanisms usually have the same options.
@@ -42,7 +42,7 @@ fn signed<'a>(keys: &Keys<'a>) -> Option<&'a JwtConfig> {
     }
 }
 
-fn of_claims(keys: &Keys<'_>) -> Vec<String> {
+fn claim_faults(keys: &Keys<'_>) -> Vec<String> {
     let is_waived = |claim| keys.is_true(&format!("sasl.oauthbearer.allow.unverified.{claim}"));
     let mut faults = Vec::new();
     if let Some(jwt) = signed(keys) {
@@ -75,7 +75,7 @@ fn of_claims(keys: &Keys<'_>) -> Vec<String> {
     faults
 }
 
-fn of_urls(keys: &Keys<'_>) -> Vec<String> {
+fn url_faults(keys: &Keys<'_>) -> Vec<String> {
     if keys.is_true(ALLOW_HTTP) {
         return Vec::new();
     }

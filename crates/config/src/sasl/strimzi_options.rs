@@ -77,7 +77,7 @@ const WITHOUT_EFFECT: [&str; 3] = [
 ];
 
 /// The known options that are set in variables, such as `OAUTH_CLIENT_ID`, each with its value.
-pub(crate) fn of_variables(
+pub(crate) fn options_from_variables(
     variable: &dyn Fn(&str) -> Option<String>,
 ) -> impl Iterator<Item = (&'static str, String)> {
     KNOWN.into_iter().filter_map(|name| {
@@ -96,7 +96,7 @@ impl StrimziOptions<'_> {
     /// The value as it is written.
     pub fn raw(&self, name: &str) -> Option<&str> {
         let of_module = || Some(self.context?.option(name)?.reveal());
-        self.system.of_strimzi(name).or_else(of_module)
+        self.system.strimzi_option(name).or_else(of_module)
     }
 
     /// The value without blanks around it; `None` if nothing is left.

@@ -4,18 +4,26 @@
 
 use std::collections::BTreeSet;
 
+use ottla_metadata::api_error::ApiError;
+use ottla_metadata::image::acls::{
+    ALLOW, AclFilter, DENY, LITERAL, Network, OPERATIONS, PREFIXED, RESOURCE_TYPES, StandardAcl,
+};
+use ottla_metadata::record::{
+    AccessControlEntryRecord, MetadataRecord, MetadataVersion, RemoveAccessControlEntryRecord,
+};
+use ottla_metadata::response_budget::{ResponseBudget, TOO_LARGE};
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_acls_request::AclCreation;
 use ottla_protocol::messages::create_acls_response::AclCreationResult;
 use ottla_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use ottla_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
-use ottla_protocol::messages::{CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse};
+use ottla_protocol::messages::delete_acls_response::{
+    DeleteAclsFilterResult, DeleteAclsMatchingAcl,
+};
+use ottla_protocol::messages::{
+    CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
+};
 use uuid::Uuid;
-use ottla_metadata::api_error::ApiError;
-use ottla_metadata::image::acls::{ALLOW, AclFilter, DENY, LITERAL, Network, OPERATIONS, PREFIXED, RESOURCE_TYPES, StandardAcl};
-use ottla_metadata::record::{AccessControlEntryRecord, MetadataRecord, MetadataVersion, RemoveAccessControlEntryRecord};
-use ottla_metadata::response_budget::{ResponseBudget, TOO_LARGE};
 
 use super::{Controller, Decision, MAX_RECORDS_PER_REQUEST, MAX_TEXT_LEN, check_record_count};
 

@@ -8,15 +8,17 @@
 use std::collections::{BTreeMap, HashSet};
 use std::net::IpAddr;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::{alter_client_quotas_request, AlterClientQuotasRequest, AlterClientQuotasResponse};
-use ottla_protocol::messages::alter_client_quotas_request::{EntryData as Alteration, OpData};
-use ottla_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use ottla_metadata::api_error::ApiError;
-use ottla_runtime::computation::in_order::InOrder;
 use ottla_metadata::image::ClientQuotaEntity;
 use ottla_metadata::record::{ClientQuotaRecord, MetadataRecord};
+use ottla_protocol::ResponseError;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::alter_client_quotas_request::{EntryData as Alteration, OpData};
+use ottla_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
+use ottla_protocol::messages::{
+    AlterClientQuotasRequest, AlterClientQuotasResponse, alter_client_quotas_request,
+};
+use ottla_runtime::computation::in_order::InOrder;
 
 use super::{Controller, Decision, MAX_TEXT_LEN, check_record_count};
 

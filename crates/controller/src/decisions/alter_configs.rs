@@ -2,17 +2,21 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::BrokerId;
-use ottla_protocol::messages::incremental_alter_configs_request::AlterableConfig;
-use ottla_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, alter_configs_request, alter_configs_response, incremental_alter_configs_response};
-use ottla_metadata::api_error::ApiError;
 use ottla_config::client_metrics::CLIENT_METRICS_KEYS;
 use ottla_config::dynamic_group::validate_group;
 use ottla_config::{ConfigType, GROUP_KEYS, dynamic, mirror_topic, topic_name};
+use ottla_metadata::api_error::ApiError;
 use ottla_metadata::format::ELR_FEATURE;
 use ottla_metadata::image::{ConfigResource, ConfigResourceType};
 use ottla_metadata::record::{ConfigRecord, MetadataRecord};
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::BrokerId;
+use ottla_protocol::messages::incremental_alter_configs_request::AlterableConfig;
+use ottla_protocol::messages::{
+    AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse, alter_configs_request, alter_configs_response,
+    incremental_alter_configs_response,
+};
 use ottla_telemetry::client_metrics::subscription;
 use ottla_telemetry::client_metrics::subscription::InvalidSubscription;
 

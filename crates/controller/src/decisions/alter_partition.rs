@@ -6,12 +6,14 @@
 
 use std::collections::HashSet;
 
-use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
-use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData};
-use ottla_protocol::{messages, ResponseError, deletion_fields};
-use ottla_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, alter_partition_response as response};
 use ottla_metadata::image::{LeaderRecoveryState, PartitionRegistration, TopicImage};
 use ottla_metadata::record::{NO_LEADER_CHANGE, PartitionChangeRecord};
+use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
+use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData};
+use ottla_protocol::messages::{
+    AlterPartitionRequest, AlterPartitionResponse, alter_partition_response as response,
+};
+use ottla_protocol::{ResponseError, deletion_fields, messages};
 
 use super::partition_change::Target;
 use super::{Controller, Decision};
@@ -83,7 +85,7 @@ impl Controller<'_> {
                 .iter()
                 .map(|member| BrokerId(member.broker_id.0))
                 .collect(),
-            ..Target::of(partition)
+            ..Target::from_partition(partition)
         };
         let id = (topic.id(), index);
         let is_unchanged = target.isr.len() == partition.isr.len()

@@ -4,14 +4,19 @@
 //! in sync. With a single broker only the second step is useful: it removes the other replicas from a data directory
 //! that was part of a larger cluster.
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::PartitionIndex;
-use ottla_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
-use ottla_protocol::messages::alter_partition_reassignments_response::{ReassignablePartitionResponse, ReassignableTopicResponse};
-use ottla_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 use ottla_metadata::api_error::ApiError;
 use ottla_metadata::image::{PartitionRegistration, TopicImage};
 use ottla_metadata::record::PartitionChangeRecord;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::PartitionIndex;
+use ottla_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
+use ottla_protocol::messages::alter_partition_reassignments_response::{
+    ReassignablePartitionResponse, ReassignableTopicResponse,
+};
+use ottla_protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+};
 
 use super::partition_change::Target;
 use super::{Controller, Decision, MAX_RECORDS_PER_REQUEST, ids};

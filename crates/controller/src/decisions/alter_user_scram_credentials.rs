@@ -9,15 +9,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hmac::digest::Digest;
 use hmac::{Hmac, KeyInit, Mac};
+use ottla_metadata::api_error::ApiError;
+use ottla_metadata::record::{
+    MetadataRecord, MetadataVersion, RemoveDelegationTokenRecord, RemoveUserScramCredentialRecord,
+    Secret, UserScramCredentialRecord,
+};
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use ottla_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
-use ottla_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
-use sha2::{Sha256, Sha512};
-use ottla_metadata::api_error::ApiError;
+use ottla_protocol::messages::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+};
 use ottla_runtime::computation::in_order::InOrder;
-use ottla_metadata::record::{MetadataRecord, MetadataVersion, RemoveDelegationTokenRecord, RemoveUserScramCredentialRecord, Secret, UserScramCredentialRecord};
+use sha2::{Sha256, Sha512};
 
 use super::{Controller, Decision, MAX_RECORDS_PER_REQUEST, MAX_TEXT_LEN, check_record_count};
 

@@ -3,12 +3,15 @@
 
 use std::collections::HashMap;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
-use ottla_protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, assign_replicas_to_dirs_response as response};
-use uuid::Uuid;
 use ottla_metadata::image::{BrokerRegistration, PartitionRegistration};
 use ottla_metadata::record::{MetadataVersion, PartitionChangeRecord};
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
+use ottla_protocol::messages::{
+    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
+    assign_replicas_to_dirs_response as response,
+};
+use uuid::Uuid;
 
 use super::partition_change::{BrokerEvent, ElectionRules};
 use super::{Controller, Decision};

@@ -10,10 +10,10 @@
 
 use std::time::Duration;
 
+use ottla_metadata::image::BrokerRegistration;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use ottla_protocol::ids::{BrokerId, Offset};
-use ottla_metadata::image::BrokerRegistration;
 
 use super::heartbeat_manager::{BrokerHeartbeatManager, Session};
 use super::{Controller, Decision};
@@ -30,7 +30,7 @@ enum BrokerControlState {
 }
 
 impl BrokerControlState {
-    fn of(broker: &BrokerRegistration, session: &Session) -> Self {
+    fn from_registration(broker: &BrokerRegistration, session: &Session) -> Self {
         let record = broker.record();
         if record.fenced {
             Self::Fenced
@@ -61,7 +61,7 @@ impl Controller<'_> {
         };
         let session = heartbeats.session(broker);
         let is_caught_up = request.current_metadata_offset >= session.registered_at.0;
-        let current = BrokerControlState::of(broker, &session);
+        let current = BrokerControlState::from_registration(broker, &session);
         let next = match (current, request.want_fence, request.want_shut_down) {
             (Fenced, _, true) | (Unfenced, true, true) | (ShutdownNow, ..) => ShutdownNow,
             (Fenced, false, false) if is_caught_up => Unfenced,

@@ -2,14 +2,14 @@
 
 use std::collections::{HashMap, HashSet};
 
+use ottla_metadata::api_error::ApiError;
+use ottla_metadata::record::{MetadataRecord, PartitionRecord};
+use ottla_metadata::{restore, tier_metadata};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::PartitionIndex;
 use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use ottla_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
-use ottla_metadata::api_error::ApiError;
-use ottla_metadata::{restore, tier_metadata};
-use ottla_metadata::record::{MetadataRecord, PartitionRecord};
 
 use super::{Controller, Decision, MAX_RECORDS_PER_REQUEST, ids};
 

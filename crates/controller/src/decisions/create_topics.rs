@@ -2,21 +2,23 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use ottla_config::dynamic::ConfigEntry;
+use ottla_config::topic::shown_keys;
+use ottla_config::{dynamic, topic_name};
+use ottla_metadata::api_error::ApiError;
+use ottla_metadata::image::{ConfigResourceType, PartitionRegistration};
+use ottla_metadata::record::{ConfigRecord, MetadataRecord, TopicRecord};
+use ottla_metadata::replication_settings::default_factor;
+use ottla_metadata::tier_metadata;
+use ottla_metadata::topic_validation::{Effective, Refusal, validate};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{PartitionIndex, TopicId};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use ottla_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
+use ottla_protocol::messages::create_topics_response::{
+    CreatableTopicConfigs, CreatableTopicResult,
+};
 use ottla_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
-use ottla_metadata::api_error::ApiError;
-use ottla_config::{dynamic, topic_name};
-use ottla_config::dynamic::ConfigEntry;
-use ottla_config::topic::shown_keys;
-use ottla_metadata::image::{ConfigResourceType, PartitionRegistration};
-use ottla_metadata::record::{ConfigRecord, MetadataRecord, TopicRecord};
-use ottla_metadata::replication_settings::default_factor;
-use ottla_metadata::topic_validation::{Effective, Refusal, validate};
-use ottla_metadata::tier_metadata;
 use ottla_runtime::platform;
 
 use super::{Controller, Decision, MAX_RECORDS_PER_REQUEST, MAX_TEXT_LEN, check_record_count, ids};

@@ -6,12 +6,17 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ottla_metadata::image::delegation_tokens::DelegationToken;
+use ottla_metadata::record::{
+    DelegationTokenRecord, MetadataRecord, MetadataVersion, RemoveDelegationTokenRecord,
+};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse, ExpireDelegationTokenRequest, ExpireDelegationTokenResponse, RenewDelegationTokenRequest, RenewDelegationTokenResponse};
-use ottla_metadata::image::delegation_tokens::DelegationToken;
-use ottla_metadata::record::{DelegationTokenRecord, MetadataRecord, MetadataVersion, RemoveDelegationTokenRecord};
+use ottla_protocol::messages::{
+    CreateDelegationTokenRequest, CreateDelegationTokenResponse, ExpireDelegationTokenRequest,
+    ExpireDelegationTokenResponse, RenewDelegationTokenRequest, RenewDelegationTokenResponse,
+};
 
 use super::{Controller, Decision, MAX_RECORDS_PER_REQUEST, MAX_TEXT_LEN};
 

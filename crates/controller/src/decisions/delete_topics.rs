@@ -2,13 +2,13 @@
 
 use std::collections::{HashMap, HashSet};
 
+use ottla_metadata::api_error::ApiError;
+use ottla_metadata::record::{MetadataRecord, RemoveTopicRecord};
+use ottla_metadata::tier_metadata;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::messages::delete_topics_response::DeletableTopicResult;
 use ottla_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
-use ottla_metadata::api_error::ApiError;
-use ottla_metadata::record::{MetadataRecord, RemoveTopicRecord};
-use ottla_metadata::tier_metadata;
 
 use super::{Controller, Decision, check_record_count};
 

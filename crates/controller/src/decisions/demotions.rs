@@ -4,9 +4,9 @@
 //! because tools compare it with their plan. But it makes no demoted broker the first leader of a partition, and no
 //! preferred election hands a partition over to one.
 
-use ottla_protocol::ids::BrokerId;
 use ottla_config::healing::{DEMOTED_BROKERS, demoted_brokers};
 use ottla_metadata::image::PartitionRegistration;
+use ottla_protocol::ids::BrokerId;
 
 use super::Controller;
 

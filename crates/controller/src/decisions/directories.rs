@@ -3,10 +3,12 @@
 
 use std::collections::HashSet;
 
+use ottla_metadata::image::{BrokerRegistration, PartitionRegistration};
+use ottla_metadata::record::{
+    BrokerRegistrationChangeRecord, MetadataRecord, PartitionChangeRecord, is_directory_id,
+};
 use ottla_protocol::ids::BrokerId;
 use uuid::Uuid;
-use ottla_metadata::image::{BrokerRegistration, PartitionRegistration};
-use ottla_metadata::record::{BrokerRegistrationChangeRecord, MetadataRecord, PartitionChangeRecord, is_directory_id};
 
 use super::Controller;
 use super::partition_change::BrokerEvent;

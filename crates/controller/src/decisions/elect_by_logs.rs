@@ -5,15 +5,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
 use ottla_metadata::features::{PRESENCE_FEATURE, has_feature};
 use ottla_metadata::image::PartitionRegistration;
 use ottla_metadata::record::PartitionChangeRecord;
+use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
 
 use super::heartbeat_manager::BrokerHeartbeatManager;
-use super::log_comparison::{Candidate, Choice, LogKnowledge, choose, choose_on_request, deleted_below, needed_witnesses};
+use super::liveness::Liveness;
+use super::log_comparison::{
+    Candidate, Choice, LogKnowledge, choose, choose_on_request, deleted_below, needed_witnesses,
+};
 use super::partition_change::{ElectionRules, Target};
-use super::presence::Presence;
 use super::{Controller, Decision};
 
 /// A partition by topic id and index.
@@ -33,13 +35,13 @@ impl Controller<'_> {
         heartbeats: &BrokerHeartbeatManager,
         now: Duration,
     ) -> Decision<Vec<String>> {
-        let presence = heartbeats.presence();
+        let liveness = heartbeats.liveness();
         let brokers = self.image.cluster.brokers();
-        let processes = brokers.filter_map(|broker| presence.of(broker));
+        let processes = brokers.filter_map(|broker| liveness.process(broker));
         let mut reported = BTreeSet::new();
         processes.for_each(|process| reported.extend(process.logs.keys().copied()));
         let reported: Vec<PartitionId> = reported.into_iter().collect();
-        let running = presence.running(now);
+        let running = liveness.running(now);
         let (mut records, mut unclean) = (Vec::new(), Vec::new());
         for ids in reported.chunk_by(|one, next| one.0 == next.0) {
             let Some(topic) = self.image.topics.get(ids[0].0) else {
@@ -50,7 +52,7 @@ impl Controller<'_> {
                 let Some(partition) = topic.partition(id.1).filter(|it| !it.has_leader()) else {
                     continue;
                 };
-                let candidates = self.candidates(*id, partition, &presence, &running);
+                let candidates = self.candidates(*id, partition, &liveness, &running);
                 let witnesses = needed_witnesses(partition);
                 if let Some(choice) = choose(&candidates, witnesses, rules.allows_unclean(), now) {
                     unclean.extend(
@@ -77,8 +79,8 @@ impl Controller<'_> {
         rules: ElectionRules,
         heartbeats: &BrokerHeartbeatManager,
     ) -> Option<PartitionChangeRecord> {
-        let presence = heartbeats.presence();
-        let candidates = self.candidates(id, partition, &presence, &[]);
+        let liveness = heartbeats.liveness();
+        let candidates = self.candidates(id, partition, &liveness, &[]);
         let mut logs = candidates.iter().map(|it| it.log);
         logs.find(|log| matches!(log, LogKnowledge::Reported(_)))?;
         let choice = choose_on_request(&candidates)?;
@@ -97,7 +99,7 @@ impl Controller<'_> {
         let leader = candidate(choice.leader)?;
         let has_lost_records =
             |broker| !candidate(broker).is_some_and(|it| it.stays_eligible(leader));
-        let target = Target::of(partition);
+        let target = Target::from_partition(partition);
         self.sole_leader_change(id, partition, target, choice, &has_lost_records, rules)
     }
 
@@ -105,7 +107,7 @@ impl Controller<'_> {
         &self,
         id: PartitionId,
         partition: &PartitionRegistration,
-        presence: &'a Presence,
+        liveness: &'a Liveness,
         running: &[BrokerId],
     ) -> Vec<Candidate<'a>> {
         let trusted = match partition.isr.is_empty() {
@@ -114,7 +116,7 @@ impl Controller<'_> {
         };
         let report = |broker: &BrokerId| {
             let registered = self.image.cluster.broker(*broker)?;
-            let report = presence.of(registered)?.logs.get(&id);
+            let report = liveness.process(registered)?.logs.get(&id);
             report.filter(|it| it.log.leader_epoch == partition.leader_epoch)
         };
         let deleted_below = deleted_below(partition.replicas.iter().filter_map(report));

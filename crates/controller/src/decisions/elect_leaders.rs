@@ -1,12 +1,12 @@
 //! ElectLeaders (`ReplicationControlManager.electLeaders`).
 
+use ottla_metadata::api_error::ApiError;
+use ottla_metadata::image::TopicImage;
+use ottla_metadata::record::MetadataRecord;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::PartitionIndex;
 use ottla_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use ottla_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
-use ottla_metadata::api_error::ApiError;
-use ottla_metadata::image::TopicImage;
-use ottla_metadata::record::MetadataRecord;
 
 use super::partition_change::{Election, ElectionRules};
 use super::{BrokerHeartbeatManager, Controller, Decision};

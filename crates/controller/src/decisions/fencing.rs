@@ -1,6 +1,6 @@
 //! Fences the brokers that have failed (`ReplicationControlManager.maybeFenceOneStaleBroker`).
 //!
-//! Apache Kafka waits until a session has expired. For Ottla's brokers there is earlier evidence (`presence.rs`). Acting on
+//! Apache Kafka waits until a session has expired. For Ottla's brokers there is earlier evidence (`liveness.rs`). Acting on
 //! wrong evidence costs an election and nothing else, because every election is safe whether the old leader runs or not.
 //!
 //! Brokers that have failed together leave the ISRs in one step. No leader can then have committed a record without any of
@@ -9,13 +9,13 @@
 use std::fmt;
 use std::time::Duration;
 
-use ottla_protocol::ids::BrokerId;
 use ottla_metadata::features::{PRESENCE_FEATURE, has_feature};
 use ottla_metadata::image::{BrokerRegistration, ClusterImage};
+use ottla_protocol::ids::BrokerId;
 
 use super::heartbeat_manager::BrokerHeartbeatManager;
+use super::liveness::Absence;
 use super::partition_change::Target;
-use super::presence::Absence;
 use super::registration::fencing_record;
 use super::{Controller, Decision};
 
@@ -55,11 +55,11 @@ impl BrokerHeartbeatManager {
         if !is_valid {
             return Some((Failure::SessionExpired, now));
         }
-        let presence = self.presence();
+        let liveness = self.liveness();
         let is_watched = self.fences_early()
             && has_feature(broker, PRESENCE_FEATURE)
-            && !presence.is_missed(broker, session.last_heartbeat);
-        match presence.absence(broker, now).filter(|_| is_watched)? {
+            && !liveness.is_missed(broker, session.last_heartbeat);
+        match liveness.absence(broker, now).filter(|_| is_watched)? {
             Absence::Closed(at) => Some((Failure::Closed, at)),
             Absence::Silent(since) => Some((Failure::Silent, since)),
         }
@@ -84,7 +84,7 @@ impl BrokerHeartbeatManager {
             }
         }
         let has_outlived = |broker: &&BrokerRegistration| {
-            let closed_at = self.presence().of(broker).and_then(|it| it.closed_at);
+            let closed_at = self.liveness().process(broker).and_then(|it| it.closed_at);
             self.heard_at(broker) > closed_at.max(Some(first))
         };
         let is_overdue = (failed.iter()).any(|(broker, _)| !self.has_valid_session(broker, now));
@@ -141,7 +141,7 @@ impl Controller<'_> {
         };
         let mut records = after.changes_by(&|id, partition, rules| {
             partition.isr.iter().find(|broker| has_failed(broker))?;
-            let mut target = Target::of(partition);
+            let mut target = Target::from_partition(partition);
             target.isr.retain(|broker| !has_failed(broker));
             after.reassigned_change(id, partition, target, rules)
         });

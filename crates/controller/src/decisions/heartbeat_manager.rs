@@ -10,12 +10,12 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use ottla_metadata::image::{BrokerRegistration, ClusterImage};
 use ottla_protocol::declared::ottla_presence::OttlaPresenceRequest;
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_storage::lock::lock;
-use ottla_metadata::image::{BrokerRegistration, ClusterImage};
 
-use super::presence::Presence;
+use super::liveness::Liveness;
 
 /// A broker that has failed this often within [`FAILURE_WINDOW`] keeps failing.
 const REPEATED_FAILURES: usize = 3;
@@ -31,7 +31,7 @@ pub struct BrokerHeartbeatManager {
     sessions: Mutex<HashMap<BrokerId, Session>>,
     /// Whether Ottla's brokers are fenced when their signs of life end.
     fences_early: bool,
-    presence: Mutex<Presence>,
+    liveness: Mutex<Liveness>,
     /// When brokers were fenced lately, oldest first.
     failures: Mutex<Vec<(BrokerId, Duration)>>,
 }
@@ -76,7 +76,7 @@ impl BrokerHeartbeatManager {
             session_timeout,
             sessions: Mutex::default(),
             fences_early: false,
-            presence: Mutex::default(),
+            liveness: Mutex::default(),
             failures: Mutex::default(),
         }
     }
@@ -94,35 +94,39 @@ impl BrokerHeartbeatManager {
         self.fences_early
     }
 
-    pub(super) fn presence(&self) -> MutexGuard<'_, Presence> {
-        lock(&self.presence)
+    pub(super) fn liveness(&self) -> MutexGuard<'_, Liveness> {
+        lock(&self.liveness)
     }
 
     /// A sign of life has arrived on the connection from `peer`.
     pub fn heard(&self, request: OttlaPresenceRequest, peer: SocketAddr, now: Duration) {
-        self.presence().heard(request, peer, now);
+        self.liveness().heard(request, peer, now);
     }
 
     /// The connection from `peer` has closed.
     pub(crate) fn connection_closed(&self, peer: SocketAddr, now: Duration) {
-        self.presence().closed(peer, now);
+        self.liveness().closed(peer, now);
     }
 
     /// Whether any broker is to be fenced. The active controller asks this several times a second.
     pub(crate) fn has_failed_brokers(&self, cluster: &ClusterImage, now: Duration) -> bool {
-        self.presence().look(now);
+        self.liveness().look(now);
         !self.failed_brokers(cluster, now).is_empty()
     }
 
     /// When anything last arrived from the process of this registration.
     pub(super) fn heard_at(&self, broker: &BrokerRegistration) -> Option<Duration> {
         let heartbeat = self.session(broker).last_heartbeat;
-        heartbeat.max(self.presence().of(broker).map(|process| process.heard_at))
+        heartbeat.max(
+            self.liveness()
+                .process(broker)
+                .map(|process| process.heard_at),
+        )
     }
 
     /// The brokers of which a process sends signs of life, registered or not.
     pub fn running(&self, now: Duration) -> Vec<BrokerId> {
-        self.presence().running(now)
+        self.liveness().running(now)
     }
 
     /// Note that a broker was fenced because it had failed.
@@ -150,7 +154,7 @@ impl BrokerHeartbeatManager {
 
     /// The controller becomes active: forget all sessions, and begin a session for each broker that is not fenced.
     pub fn activate(&self, cluster: &ClusterImage, now: Duration) {
-        self.presence().activate(now);
+        self.liveness().activate(now);
         let mut sessions = lock(&self.sessions);
         sessions.clear();
         for broker in cluster.brokers() {

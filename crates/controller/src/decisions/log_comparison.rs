@@ -18,11 +18,13 @@
 
 use std::time::Duration;
 
-use ottla_protocol::declared::ottla_presence::{INCOMPLETE, OttlaReplicaLog, RESTARTED, UNINTERRUPTED, UNSYNCED};
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_metadata::image::PartitionRegistration;
+use ottla_protocol::declared::ottla_presence::{
+    INCOMPLETE, OttlaReplicaLog, RESTARTED, UNINTERRUPTED, UNSYNCED,
+};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 
-use super::presence::Report;
+use super::liveness::Report;
 
 /// How long an election waits for a broker that runs, but is still opening its logs.
 const WAIT_FOR_STARTING: Duration = Duration::from_secs(20);

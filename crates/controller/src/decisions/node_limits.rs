@@ -1,8 +1,8 @@
 //! What a broker or controller may put into its registration. Every node of the cluster has to read the record, and
 //! those of Apache Kafka stop at a listener without a name or with an unknown security protocol.
 
-use ottla_protocol::ResponseError;
 use ottla_metadata::api_error::ApiError;
+use ottla_protocol::ResponseError;
 
 /// Maximum number of registered brokers, and of registered controllers.
 const MAX_NODES: usize = 10_000;

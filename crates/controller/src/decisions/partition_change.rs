@@ -11,8 +11,8 @@ use self::leader_election::elect;
 pub(super) use self::reassignment::Target;
 use super::Controller;
 use super::log_comparison::Choice;
-use ottla_metadata::features::has_majority_commits;
 use ottla_config::{Value, dynamic, topic_key};
+use ottla_metadata::features::has_majority_commits;
 use ottla_metadata::image::{LeaderRecoveryState, PartitionRegistration, TopicImage};
 use ottla_metadata::record::{MetadataRecord, MetadataVersion, NO_LEADER, PartitionChangeRecord};
 
@@ -246,7 +246,13 @@ impl Controller<'_> {
         rules: ElectionRules,
     ) -> Option<PartitionChangeRecord> {
         let id = (topic_id, partition_id);
-        self.change_to(id, partition, Target::of(partition), event, rules)
+        self.change_to(
+            id,
+            partition,
+            Target::from_partition(partition),
+            event,
+            rules,
+        )
     }
 
     fn change_to(

@@ -1,14 +1,14 @@
 //! Placement of the replicas of new partitions.
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::BrokerId;
-use uuid::Uuid;
 use ottla_metadata::api_error::ApiError;
 use ottla_metadata::image::PartitionRegistration;
 use ottla_metadata::record::{DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED};
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::BrokerId;
+use uuid::Uuid;
 
-use super::striped_replica_placer::{StripedReplicaPlacer, UsableBroker};
 use super::Controller;
+use super::striped_replica_placer::{StripedReplicaPlacer, UsableBroker};
 
 impl Controller<'_> {
     /// The replication factor to use for `requested`, which `ottla.replication.factor.clamp` limits to the number of

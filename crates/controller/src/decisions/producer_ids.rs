@@ -1,9 +1,9 @@
 //! Allocation of producer id blocks (`ProducerIdControlManager`).
 
-use ottla_protocol::{ResponseError, messages};
+use ottla_metadata::record::ProducerIdsRecord;
 use ottla_protocol::ids::{BrokerId, ProducerId};
 use ottla_protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
-use ottla_metadata::record::ProducerIdsRecord;
+use ottla_protocol::{ResponseError, messages};
 
 use super::{Controller, Decision};
 

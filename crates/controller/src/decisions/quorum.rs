@@ -1,8 +1,11 @@
 //! Requests about the quorum itself. On a node with a controller the handlers of these requests know the answers; only a
 //! broker has to ask another node.
 
-use ottla_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, DescribeQuorumRequest, DescribeQuorumResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use ottla_metadata::record::NoOpRecord;
+use ottla_protocol::messages::{
+    AddRaftVoterRequest, AddRaftVoterResponse, DescribeQuorumRequest, DescribeQuorumResponse,
+    RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+};
 
 use super::{Controller, Decision};
 

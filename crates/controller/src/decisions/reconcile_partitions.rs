@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use ottla_protocol::ids::{PartitionIndex, TopicId};
 use ottla_metadata::features::controllers_derive_elr;
 use ottla_metadata::image::{ConfigResourceType, PartitionRegistration};
 use ottla_metadata::record::{MetadataRecord, PartitionChangeRecord};
+use ottla_protocol::ids::{PartitionIndex, TopicId};
 
 use super::Controller;
 use super::partition_change::{BrokerEvent, ELR_FEATURE, ElectionRules};

@@ -1,10 +1,12 @@
 //! ControllerRegistration (`ClusterControlManager.registerController`, KIP-919): the listeners of a controller for
 //! clients that ask for them, and the features that it supports.
 
+use ottla_metadata::api_error::ApiError;
+use ottla_metadata::record::{
+    ControllerEndpoint, ControllerFeature, MetadataVersion, RegisterControllerRecord,
+};
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::ControllerRegistrationRequest;
-use ottla_metadata::api_error::ApiError;
-use ottla_metadata::record::{ControllerEndpoint, ControllerFeature, MetadataVersion, RegisterControllerRecord};
 
 use super::node_limits::{NodeListener, check_node};
 use super::{Controller, Decision};

@@ -8,20 +8,23 @@
 
 use std::time::Duration;
 
+use ottla_metadata::api_error::ApiError;
+use ottla_metadata::features::KRAFT_VERSION_FEATURE;
+use ottla_metadata::features::{FLUSH_FEATURE, MAJORITY_FEATURE, PRESENCE_FEATURE, has_feature};
+use ottla_metadata::image::{BrokerRegistration, LeaderRecoveryState};
+use ottla_metadata::record::{
+    BrokerEndpoint, BrokerFeature, BrokerRegistrationChangeRecord, METADATA_VERSION_FEATURE,
+    MetadataRecord, MetadataVersion, PartitionChangeRecord, RegisterBrokerRecord, is_directory_id,
+};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
-use uuid::Uuid;
-use ottla_metadata::features::{FLUSH_FEATURE, MAJORITY_FEATURE, PRESENCE_FEATURE, has_feature};
-use ottla_metadata::api_error::ApiError;
 use ottla_runtime::computation::in_order::InOrder;
-use ottla_metadata::image::{BrokerRegistration, LeaderRecoveryState};
-use ottla_metadata::record::{BrokerEndpoint, BrokerFeature, BrokerRegistrationChangeRecord, METADATA_VERSION_FEATURE, MetadataRecord, MetadataVersion, PartitionChangeRecord, RegisterBrokerRecord, is_directory_id};
-use ottla_metadata::features::KRAFT_VERSION_FEATURE;
+use uuid::Uuid;
 
 use super::node_limits::{NodeListener, check_node};
 use super::partition_change::{BrokerEvent, ELR_FEATURE};
-use super::{BrokerHeartbeatManager, Controller, Decision, };
+use super::{BrokerHeartbeatManager, Controller, Decision};
 
 /// How the previous process of a broker ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,12 +93,12 @@ impl Controller<'_> {
         };
         // A copy of the directories may run beside the original.
         let heartbeat = heartbeats.session(known).last_heartbeat;
-        let presence = heartbeats.presence();
-        let is_running = presence.of(known).is_some_and(|it| it.is_running(now));
-        if is_running || presence.is_missed(known, heartbeat) {
+        let liveness = heartbeats.liveness();
+        let is_running = liveness.process(known).is_some_and(|it| it.is_running(now));
+        if is_running || liveness.is_missed(known, heartbeat) {
             return false;
         }
-        drop(presence);
+        drop(liveness);
         let heard_at = heartbeats.heard_at(known);
         heartbeats.update(known.id(), known.epoch(), &|session| {
             let earlier = session.succeeded_at.filter(|at| heard_at <= Some(*at));

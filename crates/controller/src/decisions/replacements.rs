@@ -1,7 +1,7 @@
-//! Starts the moves that `metadata/healing.rs` has planned on an earlier image, as far as their reasons still hold.
+//! Starts the moves that `healing.rs` has planned on an earlier image, as far as their reasons still hold.
 
-use ottla_metadata::features::keeps_min_isr;
 use ottla_config::healing::HealingSettings;
+use ottla_metadata::features::keeps_min_isr;
 use ottla_metadata::record::{MetadataRecord, PartitionChangeRecord};
 
 use super::partition_change::Target;
@@ -11,7 +11,7 @@ use crate::healing::Replacement;
 impl Controller<'_> {
     /// Returns the number of moves that begin.
     pub(crate) fn start_replacements(&self, planned: &[Replacement]) -> Decision<usize> {
-        let settings = HealingSettings::of(&self.layers(&()));
+        let settings = HealingSettings::from_layers(&self.layers(&()));
         let wanted = planned
             .iter()
             .filter(|_| settings.is_on() && !settings.is_paused);

@@ -8,12 +8,15 @@
 
 use std::collections::BTreeSet;
 
-use ottla_protocol::ids::{BrokerId, TopicId};
-use uuid::{Builder, Uuid, Version};
+use ottla_config::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_metadata::image::{ClusterImage, ConfigResourceType, TopicImage};
 use ottla_metadata::record::{ConfigRecord, MetadataRecord};
-use ottla_metadata::replication_settings::{Announced, DEFAULT_FACTOR, MIN_ISR, OFFSETS_FACTOR, SAFE_FACTOR, SAFE_MIN_ISR, SHARE_STATE_FACTOR, TRANSACTIONS_FACTOR, configured_factor, stored_min_isr, undrained_brokers};
-use ottla_config::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use ottla_metadata::replication_settings::{
+    Announced, DEFAULT_FACTOR, MIN_ISR, OFFSETS_FACTOR, SAFE_FACTOR, SAFE_MIN_ISR,
+    SHARE_STATE_FACTOR, TRANSACTIONS_FACTOR, configured_factor, stored_min_isr, undrained_brokers,
+};
+use ottla_protocol::ids::{BrokerId, TopicId};
+use uuid::{Builder, Uuid, Version};
 
 use super::Controller;
 use super::partition_change::Target;

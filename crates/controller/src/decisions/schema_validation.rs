@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_metadata::features::has_feature;
 use ottla_config::schema_validation;
+use ottla_metadata::features::has_feature;
 
 use super::Controller;
 
@@ -18,7 +18,9 @@ impl Controller<'_> {
         current: &BTreeMap<String, String>,
         altered: &BTreeMap<String, String>,
     ) -> Result<(), String> {
-        if schema_validation::of(altered).is_none() || schema_validation::of(current).is_some() {
+        if schema_validation::topic_validation(altered).is_none()
+            || schema_validation::topic_validation(current).is_some()
+        {
             return Ok(());
         }
         let mut brokers = self.image.cluster.brokers();

@@ -25,13 +25,13 @@ mod world;
 use std::cell::Cell;
 
 use ottla_metadata::features::supported_features;
+use ottla_metadata::image::{PartitionRegistration, TopicImage};
+use ottla_metadata::record::{FeatureLevelRecord, MetadataVersion, PartitionRecord, TopicRecord};
 use ottla_protocol::ids::{PartitionIndex, TopicId};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages;
 use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_protocol::messages::broker_registration_request::Feature;
-use ottla_metadata::image::{PartitionRegistration, TopicImage};
-use ottla_metadata::record::{FeatureLevelRecord, MetadataVersion, PartitionRecord, TopicRecord};
 
 use super::*;
 

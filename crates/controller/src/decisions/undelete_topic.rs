@@ -1,19 +1,18 @@
 //! Brings a deleted topic back (`ottla.topic.undelete`): the topic is created again with its id, configs and partitions.
 
+use ottla_metadata::api_error::ApiError;
+use ottla_metadata::controller_client::Undeleted;
+use ottla_metadata::deleted_topic::DeletedTopic;
+use ottla_metadata::image::PartitionRegistration;
+use ottla_metadata::record::NO_LEADER;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::TopicName;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
-use ottla_metadata::api_error::ApiError;
-use ottla_metadata::deleted_topic::DeletedTopic;
-use ottla_metadata::image::PartitionRegistration;
-use ottla_metadata::record::NO_LEADER;
-use ottla_metadata::controller_client::Undeleted;
 
 use super::create_topics::NewTopic;
 use super::{Controller, Decision};
-
 
 impl Controller<'_> {
     /// Create `deleted` again, or only check whether that is possible.

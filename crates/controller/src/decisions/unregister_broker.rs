@@ -3,11 +3,11 @@
 //!
 //! Running brokers are rejected. Apache Kafka unregisters them, and they are then unavailable until restarted.
 
+use ottla_metadata::api_error::ApiError;
+use ottla_metadata::record::{MetadataRecord, UnregisterBrokerRecord};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
-use ottla_metadata::api_error::ApiError;
-use ottla_metadata::record::{MetadataRecord, UnregisterBrokerRecord};
 
 use super::partition_change::BrokerEvent;
 use super::{Controller, Decision, check_record_count};

@@ -1,10 +1,10 @@
 //! UnregisterController (`ClusterControlManager.unregisterController`): removes a controller that has left the quorum.
 //! A node that is still a voter is registered again at once.
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 use ottla_metadata::api_error::ApiError;
 use ottla_metadata::record::{MetadataVersion, UnregisterControllerRecord};
+use ottla_protocol::ResponseError;
+use ottla_protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 
 use super::{Controller, Decision};
 

@@ -6,22 +6,22 @@
 
 use std::collections::HashMap;
 
+use ottla_metadata::api_error::ApiError;
+use ottla_metadata::features::ELR_MIN_METADATA_VERSION;
+use ottla_metadata::features::KRAFT_VERSION_FEATURE;
+use ottla_metadata::features::supported_features;
+use ottla_metadata::format::ELR_FEATURE;
+use ottla_metadata::image::ConfigResourceType;
+use ottla_metadata::record::{
+    ConfigRecord, FeatureLevelRecord, METADATA_VERSION_FEATURE, MetadataRecord, MetadataVersion,
+};
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
 use ottla_protocol::messages::update_features_response::UpdatableFeatureResult;
 use ottla_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
-use ottla_metadata::api_error::ApiError;
-use ottla_metadata::features::supported_features;
-use ottla_metadata::format::ELR_FEATURE;
-use ottla_metadata::image::ConfigResourceType;
-use ottla_metadata::record::{ConfigRecord, FeatureLevelRecord, METADATA_VERSION_FEATURE, MetadataRecord, MetadataVersion};
-use ottla_metadata::features::ELR_MIN_METADATA_VERSION;
-use ottla_metadata::features::KRAFT_VERSION_FEATURE;
 
 use super::{Controller, Decision, check_record_count};
-
-
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 

@@ -3,17 +3,17 @@ mod reopen;
 use std::sync::Mutex;
 use std::task::{Context, Waker};
 
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages;
-use ottla_protocol::messages::create_topics_request::CreatableTopic;
-use ottla_protocol::messages::{AllocateProducerIdsRequest, CreateTopicsRequest};
-use ottla_protocol::ids::LeaderEpoch;
-use uuid::Uuid;
-use ottla_runtime::clock::ManualClock;
 use ottla_metadata::controller_client::ControllerStopped;
 use ottla_metadata::delta::MetadataDelta;
 use ottla_metadata::image::{MetadataProvenance, TopicImage};
 use ottla_metadata::record::BeginTransactionRecord;
+use ottla_protocol::ids::LeaderEpoch;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages;
+use ottla_protocol::messages::create_topics_request::CreatableTopic;
+use ottla_protocol::messages::{AllocateProducerIdsRequest, CreateTopicsRequest};
+use ottla_runtime::clock::ManualClock;
+use uuid::Uuid;
 
 use super::*;
 use crate::testing::{CLUSTER_ID, Disk, MemoryLog, RunningController, registration};

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ottla_protocol::ids::BrokerId;
 use ottla_config::healing::{HealingSettings, PAUSED};
+use ottla_protocol::ids::BrokerId;
 use ottla_telemetry::events::words::{counted, listed, rough_span};
 use ottla_telemetry::problem::{Kind, Problem, Subject};
 
@@ -121,7 +121,7 @@ fn evidence(
 }
 
 fn repair(view: &View<'_>, dead: BrokerId, outcome: &mut Outcome) {
-    let survey = Survey::of(view, MAX_FILL);
+    let survey = Survey::from_view(view, MAX_FILL);
     let registration = |at: &usize| survey.known[*at].registration;
     let held = (0..survey.known.len()).filter(|at| registration(at).is_replica(dead));
     let (moving, mut waiting): (Vec<_>, Vec<_>) =

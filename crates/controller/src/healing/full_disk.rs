@@ -7,15 +7,15 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::time::Duration;
 
+use ottla_config::dynamic::broker_number;
+use ottla_config::healing::HealingSettings;
 use ottla_config::key_name;
 use ottla_protocol::declared::ottla_disks::ReportedDisk;
 use ottla_protocol::ids::BrokerId;
-use ottla_text::size;
-use uuid::Uuid;
-use ottla_config::dynamic::broker_number;
-use ottla_config::healing::HealingSettings;
 use ottla_telemetry::events::words::rough_span;
 use ottla_telemetry::problem::{Kind, Problem, Subject};
+use ottla_text::size;
+use uuid::Uuid;
 
 use super::dead_broker::missing_brokers;
 use super::hindrance::{Hindered, Hindrance};
@@ -96,7 +96,7 @@ impl FullDisks {
             // A small move begins and ends between two looks.
             let left = (since.max(history.moved_at()) + delay).saturating_sub(view.now);
             if left.is_zero() {
-                let survey = survey.get_or_insert_with(|| Survey::of(view, disk.aim()));
+                let survey = survey.get_or_insert_with(|| Survey::from_view(view, disk.aim()));
                 let listed = outcome.problems.len();
                 disk.relieve(survey, history, outcome);
                 if let Some(hint) = disk.room_nearby(view, outcome) {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_text::first_of;
 use ottla_telemetry::problem::{Kind, Problem, Subject};
+use ottla_text::first_of;
 
 use crate::planner::Obstacle;
 

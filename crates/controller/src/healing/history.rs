@@ -5,9 +5,9 @@ use std::collections::HashMap;
 use std::io;
 use std::time::Duration;
 
-use ottla_protocol::ids::{BrokerId, Offset, Timestamp};
 use ottla_metadata::raft_batch::{Content, decode, take_first};
 use ottla_metadata::record::MetadataRecord;
+use ottla_protocol::ids::{BrokerId, Offset, Timestamp};
 
 use super::PartitionId;
 use crate::raft_log::CommittedLog;

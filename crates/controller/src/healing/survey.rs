@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 
-use ottla_protocol::declared::ottla_disks::{ReportedDisk, ReportedReplica};
-use ottla_protocol::ids::BrokerId;
 use ottla_config::healing::{DEMOTED_BROKERS, demoted_brokers};
 use ottla_metadata::image::PartitionRegistration;
+use ottla_protocol::declared::ottla_disks::{ReportedDisk, ReportedReplica};
+use ottla_protocol::ids::BrokerId;
 
 use super::hindrance::Hindrance;
 use super::{PartitionId, Replacement, View};
@@ -44,7 +44,7 @@ pub(super) fn usage(disk: &ReportedDisk) -> (u64, u64) {
 
 impl<'a> Survey<'a> {
     /// Disks may be filled up to `percent`.
-    pub(super) fn of(view: &'a View<'a>, percent: u8) -> Self {
+    pub(super) fn from_view(view: &'a View<'a>, percent: u8) -> Self {
         let mut survey = Self {
             view,
             known: Vec::new(),

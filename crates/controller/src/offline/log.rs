@@ -2,10 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use ottla_protocol::ids::{LeaderEpoch, Offset};
-use ottla_storage::fs::Fs;
-use ottla_storage::inspect::FileKind;
-use ottla_storage::inspect::verify::{Finding, LogReport, Remedy, Severity};
 use ottla_metadata::batch_file::{BatchFile, BatchFileError};
 use ottla_metadata::image::{MetadataImage, MetadataProvenance};
 use ottla_metadata::loader::MetadataLoader;
@@ -14,6 +10,10 @@ use ottla_metadata::quorum_state::QuorumState;
 use ottla_metadata::raft_batch::{Content, decode};
 use ottla_metadata::record::MetadataRecord;
 use ottla_metadata::snapshot::{SnapshotId, SnapshotReader};
+use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_storage::fs::Fs;
+use ottla_storage::inspect::FileKind;
+use ottla_storage::inspect::verify::{Finding, LogReport, Remedy, Severity};
 
 /// Content of the metadata log, as far as it can be read.
 pub(super) struct OfflineLog<'a> {
@@ -133,7 +133,7 @@ impl<'a> OfflineLog<'a> {
     fn read_segments(&mut self, names: &[String], next: Offset) {
         let paths = names.iter().map(|name| self.dir.join(name));
         let mut segments: Vec<_> = paths
-            .filter(|path| matches!(FileKind::of(path), FileKind::Log(_)))
+            .filter(|path| matches!(FileKind::from_path(path), FileKind::Log(_)))
             .collect();
         segments.sort();
         for path in segments {

@@ -16,7 +16,7 @@ pub(super) struct Counts {
 }
 
 impl Counts {
-    pub(super) fn of(plan: &Plan<'_>) -> Self {
+    pub(super) fn from_plan(plan: &Plan<'_>) -> Self {
         let brokers = plan.brokers.len();
         let mut topics = vec![0; plan.now.len()];
         let mut tiers = Vec::new();

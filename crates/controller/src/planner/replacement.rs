@@ -28,7 +28,7 @@ impl<'a> Replacements<'a> {
     pub(crate) fn new(partitions: &[Partition<'_>], brokers: &'a [Broker]) -> Self {
         let plan = Plan::new(&Vec::from_iter(partitions), brokers, Scope::Leaving);
         Self {
-            counts: Counts::of(&plan),
+            counts: Counts::from_plan(&plan),
             disks: brokers.iter().map(|one| one.disks.clone()).collect(),
             plan,
         }

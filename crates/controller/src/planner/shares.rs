@@ -62,7 +62,7 @@ pub(super) fn even_out(plan: &mut Plan<'_>, keeps_counts: bool) -> bool {
     let sizes = comparable(&sizes);
     let loads: Vec<f64> = loads.into_iter().map(|load| load as f64).collect();
     let mut shares = Shares {
-        counts: Counts::of(plan),
+        counts: Counts::from_plan(plan),
         keeps_counts,
         mean: loads.iter().sum::<f64>() / sizes.iter().sum::<f64>(),
         changed_at: vec![steps; sizes.len()],

@@ -3,17 +3,17 @@
 //!
 //! Any thread can read it while the controller appends. Records that are written but not yet committed are not part of it.
 
-use std::{fmt, io};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::{fmt, io};
 
 use bytes::Bytes;
+use ottla_metadata::snapshot::SnapshotId;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_storage::backup::MetadataLogFiles;
 use ottla_storage::fs::{OpenMode, read_up_to};
 use ottla_storage::{Fs, LogReader, LogSlice};
 use tokio::sync::watch;
-use ottla_metadata::snapshot::SnapshotId;
 
 use super::MetadataLog;
 

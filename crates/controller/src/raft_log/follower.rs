@@ -8,10 +8,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
-use ottla_protocol::record::ValidBatch;
-use ottla_storage::AppendOrigin;
-use ottla_storage::backup::MetadataLogFiles;
 use ottla_metadata::loader::Replayed;
 use ottla_metadata::quorum::{Quorum, is_led_by};
 use ottla_metadata::quorum_state::QuorumState;
@@ -21,6 +17,10 @@ use ottla_metadata::record::MetadataRecord;
 use ottla_metadata::record::control::Voter;
 use ottla_metadata::snapshot::download::SnapshotDownload;
 use ottla_metadata::snapshot::{SnapshotId, SnapshotReader};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
+use ottla_protocol::record::ValidBatch;
+use ottla_storage::AppendOrigin;
+use ottla_storage::backup::MetadataLogFiles;
 
 use super::replay::LogReplay;
 use super::{MetadataLogError, SnapshotMeta, remove};

@@ -5,24 +5,23 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp, TopicId};
-use ottla_protocol::record::batch::{BatchHeader, HEADER_LEN};
-use ottla_storage::{Fs, Log, LogConfig, LogReader, Opening};
-use tokio::sync::watch;
+use ottla_metadata::loader::Replayed;
 use ottla_metadata::quorum::{Identity, Quorum};
 use ottla_metadata::quorum_state::QuorumState;
 use ottla_metadata::raft_batch;
 use ottla_metadata::raft_batch::{Content, LogState};
 use ottla_metadata::record::control::ControlRecord;
 use ottla_metadata::snapshot::{SnapshotId, SnapshotReader};
-use ottla_metadata::loader::Replayed;
+use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp, TopicId};
+use ottla_protocol::record::batch::{BatchHeader, HEADER_LEN};
+use ottla_storage::{Fs, Log, LogConfig, LogReader, Opening};
+use tokio::sync::watch;
 
 use super::committed::{Committed, read_slice};
 use super::{MetadataLog, MetadataLogConfig, MetadataLogError, SnapshotMeta, remove};
 
 /// Bytes per read; a larger batch is read whole.
 const READ_BYTES: u32 = 1024 * 1024;
-
 
 /// The metadata log as found at startup. Iterate over its records, oldest first, then call [`Self::lead`]. Records of
 /// metadata transactions are returned like any others; a transaction that is still open at the end was never committed.
@@ -231,7 +230,7 @@ impl LogReplay {
             .ok_or(MetadataLogError::EpochsExhausted(last_epoch))?;
         let voters = (log.quorum.kraft_version == 0).then(|| vec![self.identity.node_id]);
         // A voter comes here to found a quorum, and its file may have the mark of a recovery.
-        if !matches!(QuorumState::of_voter(&*log.fs, &log.dir), Ok(Some(_))) {
+        if !matches!(QuorumState::read_for_voter(&*log.fs, &log.dir), Ok(Some(_))) {
             QuorumState {
                 leader: Some(self.identity.node_id),
                 epoch: log.epoch,

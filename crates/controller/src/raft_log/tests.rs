@@ -1,20 +1,23 @@
 mod committed;
+mod controller_migration;
 mod crash;
 mod damage;
 mod follower;
-mod hand_over;
 
 use std::fs::{read, read_dir, write};
 
+use ottla_metadata::format::{METADATA_DIR, activation_records, feature_records, format};
 use ottla_metadata::loader::Replayed;
+use ottla_metadata::quorum_state::QuorumState;
+use ottla_metadata::record::control::VoterEndpoint;
+use ottla_metadata::record::{
+    AbortTransactionRecord, BeginTransactionRecord, ConfigRecord, EndTransactionRecord,
+    RegisterBrokerRecord, TopicRecord,
+};
 use ottla_protocol::ids::{BrokerId, TopicId};
 use ottla_storage::fs::OsFs;
 use tempfile::TempDir;
 use uuid::Uuid;
-use ottla_metadata::format::{METADATA_DIR, activation_records, feature_records, format};
-use ottla_metadata::quorum_state::QuorumState;
-use ottla_metadata::record::control::VoterEndpoint;
-use ottla_metadata::record::{AbortTransactionRecord, BeginTransactionRecord, ConfigRecord, EndTransactionRecord, RegisterBrokerRecord, TopicRecord};
 
 use super::*;
 

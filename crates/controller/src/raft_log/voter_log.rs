@@ -7,18 +7,21 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
-use ottla_protocol::record::ValidBatch;
-use ottla_storage::{AppendError, AppendOrigin, Fs};
 use ottla_metadata::loader::Replayed;
 use ottla_metadata::raft_batch::{Content, LogState};
 use ottla_metadata::record::MetadataRecord;
 use ottla_metadata::record::control::{ControlRecord, Voter};
 use ottla_metadata::snapshot::{SnapshotId, SnapshotReader, SnapshotWriter};
+use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use ottla_protocol::record::ValidBatch;
+use ottla_storage::{AppendError, AppendOrigin, Fs};
 
 use super::committed::{CommittedLog, read_slice};
 use super::replay::LogReplay;
-use super::{Identity, MetadataLog, MetadataLogConfig, MetadataLogError, PendingSnapshot, SnapshotMeta, WrittenSnapshot};
+use super::{
+    Identity, MetadataLog, MetadataLogConfig, MetadataLogError, PendingSnapshot, SnapshotMeta,
+    WrittenSnapshot,
+};
 
 /// The log of a voter.
 pub(crate) struct VoterLog {

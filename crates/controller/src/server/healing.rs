@@ -1,13 +1,13 @@
-//! Gives the healer (`metadata/healing.rs`) what the controller knows, and has its moves decided.
+//! Gives the healer (`healing.rs`) what the controller knows, and has its moves decided.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ottla_config::healing::HealingSettings;
 use ottla_protocol::declared::ottla_disks::{OttlaDisksRequest, OttlaDisksResponse};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch};
 use ottla_runtime::computation::spawn;
-use ottla_config::healing::HealingSettings;
 use ottla_storage::lock::lock;
 use ottla_telemetry::events::words::counted;
 use ottla_telemetry::events::{Action, NewEvent};
@@ -48,7 +48,7 @@ impl ControllerServer {
     /// Look for something to heal, and start its moves. Every voter calls this from time to time.
     pub async fn heal(self: &Arc<Self>) {
         let image = self.replica.cache.image();
-        let settings = HealingSettings::of(&image.configs.layers(&self.config, &()));
+        let settings = HealingSettings::from_layers(&image.configs.layers(&self.config, &()));
         if !settings.is_on() {
             *lock(&self.healing.healer) = Default::default();
             lock(&self.healing.reports).clear();
@@ -86,9 +86,9 @@ impl ControllerServer {
         let image = &applied.image;
         let now = self.clock.monotonic();
         let leadership = self.leadership.borrow().clone();
-        let tenure = leadership.is_active.then_some(leadership.epoch);
+        let controller_term = leadership.is_active.then_some(leadership.epoch);
         let (healer, looked_in) = &mut *lock(&self.healing.healer);
-        if std::mem::replace(looked_in, tenure) != tenure {
+        if std::mem::replace(looked_in, controller_term) != controller_term {
             healer.reset();
         }
         let mut kept = lock(&self.healing.reports);
@@ -102,7 +102,7 @@ impl ControllerServer {
             .map(|(id, (report, _))| (*id, Arc::clone(report)))
             .collect();
         drop(kept);
-        if tenure.is_none() {
+        if controller_term.is_none() {
             return Outcome::default();
         }
         let date = self.clock.now();

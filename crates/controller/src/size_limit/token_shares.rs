@@ -7,10 +7,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_config::SecuritySettings;
-use ottla_telemetry::memory_limit::{Claimant, LimitReached, MemoryLimit};
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::record::{DelegationTokenRecord, MetadataRecord};
 use ottla_telemetry::LimitUsage;
+use ottla_telemetry::memory_limit::{Claimant, LimitReached, MemoryLimit};
 
 use super::token_bytes;
 

@@ -1,7 +1,7 @@
-//! The controller of a voter (`QuorumController`): while Raft lets it lead, it claims an epoch and works in rounds.
+//! The controller of a voter (`QuorumController`): while Raft lets it lead, it claims an epoch and works in commit batches.
 //!
-//! Each round starts from what is applied, and keeps nothing for the next one. So a round whose outcome is unknown leaves
-//! no trace here: its callers get no response, and the controller claims again if it still leads. A round without records
+//! Each commit batch starts from what is applied, and keeps nothing for the next one. So a commit batch whose outcome is unknown leaves
+//! no trace here: its callers get no response, and the controller claims again if it still leads. A commit batch without records
 //! has a quorum confirm the leadership before it answers, so a deposed leader answers nothing.
 
 use std::panic;
@@ -9,11 +9,6 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::ids::{LeaderEpoch, Timestamp};
-use ottla_quorum::{Mandate, ProposeError, Quorum, State};
-use tokio::sync::{mpsc, watch};
-use tokio::time::sleep;
-use ottla_runtime::clock::Clock;
 use ottla_config::BrokerConfig;
 use ottla_metadata::controller_client::ControllerCall;
 use ottla_metadata::error::MetadataError;
@@ -23,17 +18,22 @@ use ottla_metadata::raft_batch::MAX_BATCH_LEN;
 use ottla_metadata::random_id::new_id;
 use ottla_metadata::record::MetadataRecord;
 use ottla_metadata::record::control::ControlRecord;
+use ottla_protocol::ids::{LeaderEpoch, Timestamp};
+use ottla_quorum::{LeadershipToken, ProposeError, Quorum, State};
+use ottla_runtime::clock::Clock;
 use ottla_telemetry::events::{Action, EventLog, NewEvent};
 use ottla_telemetry::log::Repeats;
+use tokio::sync::{mpsc, watch};
+use tokio::time::sleep;
 
 use super::applied::Applied;
-use super::claim::Seats;
+use super::claim::MemberRecords;
 use super::entry::Entry;
-use super::leadership::Tenure;
+use super::leadership::ControllerTerm;
 use super::replica::{APPLIED, Replica};
 use super::voter_state::LOST_EPOCHS;
+use crate::commit_batch::{Basis, CommitBatch, Event, Reply};
 use crate::decisions::{BrokerHeartbeatManager, Controller};
-use crate::round::{Basis, Event, Reply, Round};
 use crate::size_limit::SizeLimit;
 
 /// The pause after a claim that has failed.
@@ -53,7 +53,7 @@ pub(crate) struct ActiveController {
     pub calls: mpsc::Receiver<ControllerCall>,
     pub events: mpsc::Receiver<Event>,
     /// Set while it is active.
-    pub tenure: watch::Sender<Option<Tenure>>,
+    pub controller_term: watch::Sender<Option<ControllerTerm>>,
 }
 
 /// What waits for a decision.
@@ -75,30 +75,34 @@ impl ActiveController {
     pub(crate) async fn run(mut self) {
         let mut states = self.quorum.watch();
         states.mark_changed();
-        let (mut state, mut seats) = (State::default(), Seats::default());
+        let (mut state, mut member_records) = (State::default(), MemberRecords::default());
         let mut limit = SizeLimit::new(&self.config);
         loop {
             if states.has_changed().unwrap_or(false) {
                 state = states.borrow_and_update().clone();
-                seats = Seats::new(&state.voters);
+                member_records = MemberRecords::new(&state.voters);
             }
-            let mut tenure = *self.tenure.borrow();
-            if tenure.is_some_and(|tenure| state.mandate != Some(tenure.mandate)) {
+            let mut controller_term = *self.controller_term.borrow();
+            if controller_term.is_some_and(|controller_term| {
+                state.leadership_token != Some(controller_term.leadership_token)
+            }) {
                 self.resign();
-                tenure = None;
+                controller_term = None;
             }
-            if let Some(mandate) = state.mandate {
-                let followed = match tenure {
-                    Some(tenure) => self.follow_voters(tenure, &seats).await,
+            if let Some(leadership_token) = state.leadership_token {
+                let followed = match controller_term {
+                    Some(controller_term) => {
+                        self.follow_voters(controller_term, &member_records).await
+                    }
                     None => {
                         limit = SizeLimit::new(&self.config);
-                        self.claim(mandate, &seats).await
+                        self.claim(leadership_token, &member_records).await
                     }
                 };
                 if let Err(failure) = followed {
                     self.fail(failure);
                     sleep(PAUSE).await;
-                    if self.tenure.borrow().is_none() {
+                    if self.controller_term.borrow().is_none() {
                         continue;
                     }
                 }
@@ -113,26 +117,36 @@ impl ActiveController {
                 Some(call) = self.calls.recv() => Work::Call(call),
                 else => return,
             };
-            let Some(tenure) = *self.tenure.borrow() else {
+            let Some(controller_term) = *self.controller_term.borrow() else {
                 continue;
             };
-            if let Err(failure) = self.round(tenure, first, &mut limit).await {
+            if let Err(failure) = self.commit_batch(controller_term, first, &mut limit).await {
                 self.fail(failure);
             }
         }
     }
 
     /// Begin the next epoch, and give every running broker a full session.
-    async fn claim(&mut self, mandate: Mandate, seats: &Seats) -> Result<(), Failure> {
+    async fn claim(
+        &mut self,
+        leadership_token: LeadershipToken,
+        member_records: &MemberRecords,
+    ) -> Result<(), Failure> {
         let (applied, own) = (self.applied()?, self.config.node_id());
         let is_recovered = self.replica.awaits_recovery(applied.end.epoch);
         let step = if is_recovered { LOST_EPOCHS } else { 1 };
         let epoch = applied.end.epoch.0.checked_add(step).map(LeaderEpoch);
         let epoch = epoch.ok_or_else(|| refused("the highest possible epoch is reached"))?;
-        let tenure = Tenure { mandate, epoch };
-        let mut control = vec![seats.leader_change(own)];
-        control.extend(seats.control_records(applied.kraft_version, &applied.voters));
-        let (mut records, now) = (seats.registrations(&applied.image), self.clock.now());
+        let controller_term = ControllerTerm {
+            leadership_token,
+            epoch,
+        };
+        let mut control = vec![member_records.leader_change(own)];
+        control.extend(member_records.control_records(applied.kraft_version, &applied.voters));
+        let (mut records, now) = (
+            member_records.registrations(&applied.image),
+            self.clock.now(),
+        );
         if is_recovered {
             let recovery = self.replica.recovery_records(&applied.image, now);
             records.extend(recovery.map_err(refused)?);
@@ -140,7 +154,7 @@ impl ActiveController {
         records.extend(self.consequences(&applied, now, |it| it.repair_partitions(&records)));
         records
             .extend(self.consequences(&applied, now, |it| it.apply_replication_settings(&records)));
-        self.commit(tenure, &applied, (&control, &records), now)
+        self.commit(controller_term, &applied, (&control, &records), now)
             .await?;
         if is_recovered {
             self.replica.complete_recovery();
@@ -148,7 +162,7 @@ impl ActiveController {
         // A recovery can change which brokers are fenced.
         let claimed = self.applied()?;
         (self.heartbeats).activate(&claimed.image.cluster, self.clock.monotonic());
-        self.tenure.send_replace(Some(tenure));
+        self.controller_term.send_replace(Some(controller_term));
         let text = format!("node {own} is the active controller, in epoch {epoch}");
         (self.event_log).record(NewEvent::new(Action::ControllerElected, &text));
         Ok(())
@@ -174,24 +188,28 @@ impl ActiveController {
     }
 
     /// Write what the metadata log lacks about the voters, if anything.
-    async fn follow_voters(&mut self, tenure: Tenure, seats: &Seats) -> Result<(), Failure> {
+    async fn follow_voters(
+        &mut self,
+        controller_term: ControllerTerm,
+        member_records: &MemberRecords,
+    ) -> Result<(), Failure> {
         let applied = self.applied()?;
-        let control = seats.control_records(applied.kraft_version, &applied.voters);
-        let mut records = seats.registrations(&applied.image);
+        let control = member_records.control_records(applied.kraft_version, &applied.voters);
+        let mut records = member_records.registrations(&applied.image);
         if control.is_empty() && records.is_empty() {
             return Ok(());
         }
         let now = self.clock.now();
         records
             .extend(self.consequences(&applied, now, |it| it.apply_replication_settings(&records)));
-        self.commit(tenure, &applied, (&control, &records), now)
+        self.commit(controller_term, &applied, (&control, &records), now)
             .await
     }
 
     /// Process `first` and what else is waiting.
-    async fn round(
+    async fn commit_batch(
         &mut self,
-        tenure: Tenure,
+        controller_term: ControllerTerm,
         first: Work,
         limit: &mut SizeLimit,
     ) -> Result<(), Failure> {
@@ -201,10 +219,11 @@ impl ActiveController {
         let decided = panic::catch_unwind(decide).unwrap_or(Err(MetadataError::Panicked));
         let (records, replies, now) = decided.map_err(refused)?;
         if records.is_empty() {
-            let confirmed = self.quorum.confirm(tenure.mandate).await;
+            let confirmed = self.quorum.confirm(controller_term.leadership_token).await;
             confirmed.map_err(|_| Failure::NotLeader)?;
         } else {
-            self.commit(tenure, &applied, (&[], &records), now).await?;
+            self.commit(controller_term, &applied, (&[], &records), now)
+                .await?;
         }
         replies.into_iter().for_each(|reply| reply());
         Ok(())
@@ -217,7 +236,7 @@ impl ActiveController {
         limit: &mut SizeLimit,
     ) -> Result<(Vec<MetadataRecord>, Vec<Reply>, Timestamp), MetadataError> {
         let mut loader = MetadataLoader::new(Arc::clone(&applied.image));
-        let mut round = Round::new(Basis {
+        let mut commit_batch = CommitBatch::new(Basis {
             loader: &mut loader,
             config: &self.config,
             clock: &*self.clock,
@@ -230,29 +249,29 @@ impl ActiveController {
         let mut next = Some(first);
         while let Some(work) = next.take() {
             match work {
-                Work::Call(call) => round.add_call(call, limit)?,
-                Work::Event(event) => round.add_event(event)?,
+                Work::Call(call) => commit_batch.add_call(call, limit)?,
+                Work::Event(event) => commit_batch.add_event(event)?,
             }
-            if round.has_room() {
+            if commit_batch.has_room() {
                 let event = self.events.try_recv().map(Work::Event);
                 next = event
                     .or_else(|_| self.calls.try_recv().map(Work::Call))
                     .ok();
             }
         }
-        Ok((round.records, round.replies, round.now))
+        Ok((commit_batch.records, commit_batch.replies, commit_batch.now))
     }
 
     /// Append records that were decided on `applied`, and wait until they are applied here.
     async fn commit(
         &mut self,
-        tenure: Tenure,
+        controller_term: ControllerTerm,
         applied: &Applied,
         (control, records): (&[ControlRecord], &[MetadataRecord]),
         now: Timestamp,
     ) -> Result<(), Failure> {
         // Another leader has claimed a later epoch, and no voter could apply this entry.
-        if applied.end.epoch > tenure.epoch {
+        if applied.end.epoch > controller_term.epoch {
             return Err(Failure::NotLeader);
         }
         let mut batches = Vec::new();
@@ -262,9 +281,13 @@ impl ActiveController {
         let mut state = applied.state;
         let encoded = raft_batch::encode(records, &mut state, MAX_BATCH_LEN, now);
         batches.extend(encoded.map_err(refused)?);
-        let entry = Entry::encode(applied.end, tenure.epoch, batches);
+        let entry = Entry::encode(applied.end, controller_term.epoch, batches);
         let started = self.clock.monotonic();
-        match self.quorum.propose(tenure.mandate, entry).await {
+        match self
+            .quorum
+            .propose(controller_term.leadership_token, entry)
+            .await
+        {
             Ok(answer) if answer == APPLIED => {
                 let elapsed = self.clock.monotonic().saturating_sub(started);
                 self.replica.cache.commit_times.record_time(elapsed);
@@ -294,7 +317,7 @@ impl ActiveController {
     }
 
     fn resign(&self) {
-        if let Some(Tenure { epoch, .. }) = self.tenure.send_replace(None) {
+        if let Some(ControllerTerm { epoch, .. }) = self.controller_term.send_replace(None) {
             ottla_runtime::info!(%epoch, "this node is no longer the active controller");
         }
     }

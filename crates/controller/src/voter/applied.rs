@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use ottla_protocol::ids::BrokerId;
 use ottla_metadata::delta::MetadataDelta;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::raft_batch::LogState;
 use ottla_metadata::record::control::Voter;
+use ottla_protocol::ids::BrokerId;
 
 use super::entry::LogEnd;
 use crate::raft_log::CommittedLog;

@@ -1,31 +1,37 @@
 //! The records with which a leader begins its epoch, and by which the metadata log follows the voters of Raft.
 
-use ottla_protocol::ids::BrokerId;
-use ottla_quorum::{Contact, MemberId};
 use ottla_metadata::features::FORMER_VOTER_FEATURE;
 use ottla_metadata::image::MetadataImage;
-use ottla_metadata::record::control::{ControlRecord, LeaderChangeMessage, LeaderChangeVoter, Voter, VotersRecord};
-use ottla_metadata::record::{ControllerFeature, MetadataRecord, MetadataVersion, RegisterControllerRecord};
+use ottla_metadata::record::control::{
+    ControlRecord, LeaderChangeMessage, LeaderChangeVoter, Voter, VotersRecord,
+};
+use ottla_metadata::record::{
+    ControllerFeature, MetadataRecord, MetadataVersion, RegisterControllerRecord,
+};
+use ottla_protocol::ids::BrokerId;
+use ottla_quorum::{Contact, MemberId};
 
 use super::details::VoterDetails;
 
 /// The voters of Raft, as the metadata log should have them.
 #[derive(Debug, Default)]
-pub(super) struct Seats {
+pub(super) struct MemberRecords {
     voters: Vec<Voter>,
     registrations: Vec<RegisterControllerRecord>,
 }
 
-impl Seats {
+impl MemberRecords {
     pub(super) fn new(members: &[(MemberId, Contact)]) -> Self {
-        let mut seats = Self::default();
+        let mut member_records = Self::default();
         for (member, contact) in members {
             // Such a node still votes, but supports no feature and cannot be found by brokers.
             let details = VoterDetails::decode(&contact.details).unwrap_or_default();
-            seats.voters.push(details.voter(*member));
-            seats.registrations.push(details.registration(*member));
+            member_records.voters.push(details.voter(*member));
+            member_records
+                .registrations
+                .push(details.registration(*member));
         }
-        seats
+        member_records
     }
 
     /// The first record of an epoch. Raft does not tell who has voted for the leader.
@@ -128,19 +134,19 @@ mod tests {
     use ottla_metadata::features::{controllers_derive_elr, controllers_have_majority_commits};
     use ottla_metadata::record::{FeatureLevelRecord, METADATA_VERSION_FEATURE};
 
-    fn seats(details: &[(i32, VoterDetails)]) -> Seats {
-        let mut seats = Seats::default();
+    fn member_records(details: &[(i32, VoterDetails)]) -> MemberRecords {
+        let mut member_records = MemberRecords::default();
         for (id, details) in details {
             let member = MemberId {
                 node_id: BrokerId(*id),
                 storage_id: Uuid::nil(),
             };
-            seats.voters.push(details.voter(member));
-            seats
+            member_records.voters.push(details.voter(member));
+            member_records
                 .registrations
                 .push(details.clone().registration(member));
         }
-        seats
+        member_records
     }
 
     #[test]
@@ -156,14 +162,14 @@ mod tests {
             (2, VoterDetails::default()),
         ];
         for (voters, expected) in [(&both[..], false), (&both[..1], true), (&both[..], false)] {
-            let seats = seats(voters);
-            for record in seats.registrations(&image) {
+            let member_records = member_records(voters);
+            for record in member_records.registrations(&image) {
                 image.replay(&record).unwrap();
             }
             assert_eq!(controllers_derive_elr(&image.cluster), expected);
             assert_eq!(controllers_have_majority_commits(&image.cluster), expected);
             assert_eq!(image.cluster.controllers().len(), 2);
-            assert_eq!(seats.registrations(&image), []);
+            assert_eq!(member_records.registrations(&image), []);
         }
     }
 }

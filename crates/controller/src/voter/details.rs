@@ -1,18 +1,20 @@
-//! What a voter announces about itself with its seat in the quorum. The leader makes Kafka's VotersRecord and the
+//! What a voter announces about itself with its member record in the quorum. The leader makes Kafka's VotersRecord and the
 //! registrations of the controllers from it, so there is never a voter whose features are unknown.
 //!
 //! The encoding is that of a flexible message of version 0. Later releases may add tagged fields.
 
 use bytes::Bytes;
-use ottla_protocol::schema::{DecodeError, Encoding, Field, decode_all, messages};
-use ottla_quorum::MemberId;
-use uuid::Uuid;
 use ottla_config::BrokerConfig;
-use ottla_metadata::features::{CLEAR_ELR_FEATURE, MAJORITY_FEATURE, REASSIGNMENT_FEATURE, supported_features};
+use ottla_metadata::features::{
+    CLEAR_ELR_FEATURE, MAJORITY_FEATURE, REASSIGNMENT_FEATURE, supported_features,
+};
 use ottla_metadata::group_acls::GROUPS_FEATURE;
 use ottla_metadata::record::control::{KRaftVersionFeature, Voter, VoterEndpoint};
 use ottla_metadata::record::{ControllerEndpoint, ControllerFeature, RegisterControllerRecord};
 use ottla_metadata::replication_settings;
+use ottla_protocol::schema::{DecodeError, Encoding, Field, decode_all, messages};
+use ottla_quorum::MemberId;
+use uuid::Uuid;
 
 const ENCODING: Encoding = Encoding::flexible(0);
 

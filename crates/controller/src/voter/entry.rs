@@ -5,11 +5,11 @@
 //! ```
 
 use bytes::{Buf, BufMut, Bytes};
+use ottla_metadata::raft_batch;
+use ottla_metadata::raft_batch::{Content, DecodeBatchError};
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::record::ValidBatch;
 use ottla_protocol::record::batch::{BatchHeader, HEADER_LEN};
-use ottla_metadata::raft_batch;
-use ottla_metadata::raft_batch::{Content, DecodeBatchError};
 
 const VERSION: u8 = 0;
 

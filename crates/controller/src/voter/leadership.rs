@@ -3,16 +3,16 @@
 //! An epoch has one leader: the node whose claim has begun it. A voter names the last claim that it has applied, and only
 //! while Raft has the same leader. Otherwise it names the epoch without a leader.
 
-use ottla_protocol::ids::{BrokerId, LeaderEpoch};
-use ottla_quorum::{Mandate, State};
 use ottla_metadata::record::control::VoterEndpoint;
+use ottla_protocol::ids::{BrokerId, LeaderEpoch};
+use ottla_quorum::{LeadershipToken, State};
 
 use super::applied::Applied;
 
 /// The time in which a node is the active controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tenure {
-    pub(super) mandate: Mandate,
+pub struct ControllerTerm {
+    pub(super) leadership_token: LeadershipToken,
     pub(super) epoch: LeaderEpoch,
 }
 
@@ -37,15 +37,17 @@ impl Leadership {
     };
 
     /// What the node `own` knows.
-    pub fn of(
+    pub fn from_state(
         own: BrokerId,
         state: &State,
         applied: &Applied,
-        tenure: Option<Tenure>,
+        controller_term: Option<ControllerTerm>,
     ) -> Self {
         let epoch = applied.end.epoch;
-        let is_active = tenure
-            .is_some_and(|tenure| state.mandate == Some(tenure.mandate) && tenure.epoch == epoch);
+        let is_active = controller_term.is_some_and(|controller_term| {
+            state.leadership_token == Some(controller_term.leadership_token)
+                && controller_term.epoch == epoch
+        });
         let leader = applied.leader.filter(|id| match *id == own {
             true => is_active,
             false => state.leader == Some(*id) && !applied.is_replaying,

@@ -11,9 +11,9 @@
 
 use std::collections::BTreeSet;
 
-use ottla_protocol::ids::{BrokerId, LeaderEpoch};
 use ottla_metadata::image::{MetadataImage, PartitionRegistration};
 use ottla_metadata::record::MetadataRecord;
+use ottla_protocol::ids::{BrokerId, LeaderEpoch};
 
 /// The records to append to `latest`, the metadata after the last entry of `survivor`. `committed` is the metadata before
 /// that entry, which is not known to be committed.

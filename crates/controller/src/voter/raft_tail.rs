@@ -5,12 +5,12 @@
 
 use std::io;
 
-use ottla_protocol::ids::{BrokerId, Offset};
-use ottla_protocol::record::ValidBatch;
-use ottla_quorum::Contents;
 use ottla_metadata::raft_batch::{Content, encode_control};
 use ottla_metadata::record::control::{ControlRecord, Voter};
 use ottla_metadata::snapshot::SnapshotId;
+use ottla_protocol::ids::{BrokerId, Offset};
+use ottla_protocol::record::ValidBatch;
+use ottla_quorum::Contents;
 
 use super::details::VoterDetails;
 use super::entry::{Entry, LogEnd};

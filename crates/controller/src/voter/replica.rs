@@ -10,17 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
-use ottla_quorum::{Founded, KafkaLog, Origin, SnapshotWriter, StateMachine};
-use ottla_storage::fs::{EntryKind, File, Fs, OpenMode, read_up_to};
-use ottla_storage::inspect::FileKind;
-use ottla_storage::kafka_barrier::KafkaBarrier;
-use tokio::sync::watch;
-use ottla_runtime::clock::Clock;
 use ottla_config::BrokerConfig;
-use ottla_storage::lock::lock;
 use ottla_metadata::cache::MetadataCache;
-use ottla_metadata::restore;
 use ottla_metadata::delta::MetadataDelta;
 use ottla_metadata::image::{MetadataImage, ReplayError};
 use ottla_metadata::loader::MetadataLoader;
@@ -29,8 +20,17 @@ use ottla_metadata::quorum_state::{QuorumState, REPLACED};
 use ottla_metadata::raft_batch::Content;
 use ottla_metadata::record::MetadataRecord;
 use ottla_metadata::record::control::ControlRecord;
+use ottla_metadata::restore;
 use ottla_metadata::snapshot::SnapshotId;
 use ottla_metadata::snapshot::download::SnapshotDownload;
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
+use ottla_quorum::{Founded, KafkaLog, Origin, SnapshotWriter, StateMachine};
+use ottla_runtime::clock::Clock;
+use ottla_storage::fs::{EntryKind, File, Fs, OpenMode, read_up_to};
+use ottla_storage::inspect::FileKind;
+use ottla_storage::kafka_barrier::KafkaBarrier;
+use ottla_storage::lock::lock;
+use tokio::sync::watch;
 
 use super::applied::Applied;
 use super::counters::VoterCounters;
@@ -463,7 +463,7 @@ pub fn has_records(fs: &dyn Fs, dir: &Path) -> io::Result<bool> {
         let has_some = match SnapshotId::parse(&entry.name) {
             Some(id) => id != SnapshotId::BOOTSTRAP,
             None => {
-                matches!(FileKind::of(&path), FileKind::Log(_))
+                matches!(FileKind::from_path(&path), FileKind::Log(_))
                     && fs.stat(&path)?.is_some_and(|stat| stat.len > 0)
             }
         };

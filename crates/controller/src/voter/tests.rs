@@ -2,16 +2,16 @@ mod model;
 mod simulation;
 
 use bytes::Bytes;
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
-use ottla_protocol::testing::{Random, add_to_corpus, seeds};
-use ottla_quorum::{Contact, MemberId};
-use uuid::Uuid;
 use ottla_metadata::raft_batch;
 use ottla_metadata::raft_batch::{Content, LogState};
 use ottla_metadata::record::control::{ControlRecord, Voter};
 use ottla_metadata::record::{ControllerEndpoint, MetadataRecord, NoOpRecord};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
+use ottla_protocol::testing::{Random, add_to_corpus, seeds};
+use ottla_quorum::{Contact, MemberId};
+use uuid::Uuid;
 
-use super::claim::Seats;
+use super::claim::MemberRecords;
 use super::details::VoterDetails;
 use super::entry::{Entry, EntryError, LogEnd};
 
@@ -61,8 +61,8 @@ fn any_change_of_the_voters_is_logged_one_voter_at_a_time() {
                 .map(|(id, it)| details(it).voter(*id))
                 .collect()
         };
-        let (mut logged, seats) = (voters_of(&before), Seats::new(&after));
-        for record in seats.control_records(1, &logged) {
+        let (mut logged, member_records) = (voters_of(&before), MemberRecords::new(&after));
+        for record in member_records.control_records(1, &logged) {
             let ControlRecord::Voters(record) = record else {
                 panic!("seed {seed}: {record:?}");
             };
@@ -76,13 +76,13 @@ fn any_change_of_the_voters_is_logged_one_voter_at_a_time() {
             logged = record.voters;
         }
         assert_eq!(logged, voters_of(&after), "seed {seed}");
-        assert_eq!(seats.control_records(1, &logged), []);
+        assert_eq!(member_records.control_records(1, &logged), []);
     }
 }
 
 #[test]
 fn a_log_without_voters_gets_them_with_the_level_that_has_them() {
-    let records = Seats::new(&[member(1, 0), member(2, 0)]).control_records(0, &[]);
+    let records = MemberRecords::new(&[member(1, 0), member(2, 0)]).control_records(0, &[]);
     let batch = raft_batch::encode_control(&records, Timestamp(0)).unwrap();
     add_to_corpus("metadata_log", &[&batch.to_bytes()]);
     let [

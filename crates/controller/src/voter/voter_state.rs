@@ -7,11 +7,11 @@
 use std::io;
 use std::path::Path;
 
+use ottla_metadata::quorum_state::{OF_VOTER, QuorumState};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_storage::fs::{Fs, write_atomically};
 use ottla_storage::kafka_barrier::KafkaBarrier;
 use serde_json::json;
-use ottla_metadata::quorum_state::{OF_VOTER, QuorumState};
 
 /// The epochs that the first claim after `ottla quorum recover` leaves out. Brokers may have seen them, with records that
 /// are lost.
@@ -31,7 +31,7 @@ pub struct Recovery {
 impl Recovery {
     /// Read it from the file in the directory `dir` of a metadata log.
     pub fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Self>> {
-        Ok(QuorumState::of_voter(fs, dir)?.and_then(|json| {
+        Ok(QuorumState::read_for_voter(fs, dir)?.and_then(|json| {
             let recovery = &json["recovery"];
             Some(Self {
                 epoch: LeaderEpoch(recovery["epoch"].as_i64()?.try_into().ok()?),
@@ -62,7 +62,7 @@ impl VoterState {
         if fs.stat(&QuorumState::path(dir))?.is_none() {
             return Ok(KafkaBarrier::Voter.is_in(fs, dir)?.then(Self::default));
         }
-        Ok(QuorumState::of_voter(fs, dir)?.map(|json| {
+        Ok(QuorumState::read_for_voter(fs, dir)?.map(|json| {
             let leader = json["leaderId"].as_u64().and_then(|id| id.try_into().ok());
             Self {
                 last_leader: leader.map(BrokerId),

@@ -85,7 +85,7 @@ impl Assignor {
         members: &AssignorMembers,
         sizes: &BTreeMap<TopicId, i32>,
     ) -> BTreeMap<Arc<str>, Assignment> {
-        let assigned = self.assign_to(&GroupSpec::of(members), sizes);
+        let assigned = self.assign_to(&GroupSpec::from_members(members), sizes);
         members.keys().cloned().zip(assigned).collect()
     }
 

@@ -2,36 +2,39 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
-use std::{fmt, io};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
+use std::{fmt, io};
 
 use arc_swap::ArcSwap;
+use ottla_config::topic_name::OFFSETS_TOPIC;
+use ottla_config::{
+    BrokerConfig, DynamicGroupConfig, GroupSettings, ShareSettings, dynamic, dynamic_group,
+};
+use ottla_metadata::delta::MetadataDelta;
+use ottla_metadata::image::{MetadataImage, TopicImage};
+use ottla_metadata::metadata_publisher::MetadataPublisher;
+use ottla_metadata::response_budget::ResponseBudget;
+use ottla_partition::manager::PartitionManager;
+use ottla_partition::topic::Topic;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, TopicId};
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
-use tokio::sync::oneshot;
-use uuid::Uuid;
 use ottla_runtime::clock::Clock;
 use ottla_runtime::computation;
 use ottla_runtime::computation::spawn;
-use ottla_config::{BrokerConfig, DynamicGroupConfig, GroupSettings, ShareSettings, dynamic, dynamic_group};
-use ottla_metadata::delta::MetadataDelta;
-use ottla_metadata::image::{MetadataImage, TopicImage};
-use ottla_metadata::metadata_publisher::MetadataPublisher;
-use ottla_config::topic_name::OFFSETS_TOPIC;
-use ottla_partition::manager::PartitionManager;
-use ottla_partition::topic::Topic;
-use ottla_metadata::response_budget::ResponseBudget;
 use ottla_runtime::shutdown::Shutdown;
 use ottla_telemetry::Page;
 use ottla_telemetry::events::EventLog;
+use tokio::sync::oneshot;
+use uuid::Uuid;
 
 use super::assignor::Assignor;
-use super::config::{ConsumerTimings, DynamicConfigs, GroupConfig, MigrationPolicy, ShareTimings, StreamsSettings};
-use super::{deleted_offsets, GroupShard, partition_for};
+use super::config::{
+    ConsumerTimings, DynamicConfigs, GroupConfig, MigrationPolicy, ShareTimings, StreamsSettings,
+};
 use super::many_partitions::MANY_PARTITIONS;
 use super::memory::GroupLimits;
 use super::message::{GroupRequest, GroupResponse};
@@ -39,8 +42,9 @@ use super::records::GroupRecord;
 use super::refusal_reasons::{Reason, RefusalReasons};
 use super::topic_access::TopicAccess;
 use super::topics::Topics;
-use crate::{group, internal_topic};
+use super::{GroupShard, deleted_offsets, partition_for};
 use crate::runtime::{Answer, CoordinatorRuntime, CurrentRuntime, Preparation, ShardContext};
+use crate::{group, internal_topic};
 
 /// The resource type of topics in ACLs.
 const TOPIC_RESOURCE: i8 = 2;
@@ -99,7 +103,7 @@ impl GroupCoordinator {
     ) -> Self {
         Self {
             config: Arc::new(group_config(&config.groups, &config.share)),
-            limits: GroupLimits::of(config),
+            limits: GroupLimits::from_config(config),
             max_content,
             write_timeout: Duration::from_millis(
                 u64::try_from(config.groups.offsets_commit_timeout_ms).unwrap_or(0),
@@ -535,7 +539,7 @@ impl Topics for ImageView {
     fn was_deleted(&self, id: TopicId) -> bool {
         // The shards of a single node hear of every deletion, and must keep the offsets until the trash has them.
         let image = self.image.load();
-        !self.config.is_single_node() && image.topics.removed.of_any_kind().any(|it| it == id)
+        !self.config.is_single_node() && image.topics.removed.all_ids().any(|it| it == id)
     }
 
     fn names(&self) -> Vec<Arc<str>> {
@@ -564,7 +568,10 @@ fn topic_view(topic: &TopicImage) -> group::topics::Topic {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_metadata::record::{ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
+    use ottla_metadata::record::{
+        ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord,
+        TopicRecord,
+    };
     use ottla_protocol::ids::Offset;
 
     #[test]

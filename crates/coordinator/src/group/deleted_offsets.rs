@@ -125,7 +125,7 @@ impl GroupShard {
     /// The committed offsets of these topics, as records. Offsets of open transactions are not committed.
     pub(super) fn offsets_of_topics(&self, topics: &[Arc<str>]) -> GroupResponse {
         let offsets = topics.iter().flat_map(|topic| {
-            let partitions = self.offsets.of_topic(topic).into_iter();
+            let partitions = self.offsets.for_topic(topic).into_iter();
             partitions.filter_map(move |(group, partition)| {
                 let committed = self.offsets.get(&group, topic, partition)?;
                 Some(record(&group, topic, partition, committed))
@@ -154,7 +154,7 @@ impl GroupShard {
         let mut ids: Vec<&Arc<str>> = self.groups.keys().collect();
         ids.sort();
         for id in ids {
-            for (topic, partitions) in self.offsets.of(id).into_iter().flatten() {
+            for (topic, partitions) in self.offsets.for_group(id).into_iter().flatten() {
                 let is_outdated = outdated_in(&*self.shard.topics, topic);
                 for (partition, committed) in partitions {
                     // A tombstone would also delete what an open transaction has committed for the new topic.

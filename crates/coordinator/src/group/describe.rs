@@ -3,18 +3,24 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use ottla_metadata::response_budget;
+use ottla_metadata::response_budget::ResponseBudget;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::streams_group_describe;
 use ottla_protocol::declared::streams_group_describe::StreamsGroupDescribeResponse;
 use ottla_protocol::kafka_protocol::protocol::{Message, StrBytes};
-use ottla_protocol::messages::{consumer_group_describe_response, ConsumerGroupDescribeResponse, DeleteGroupsResponse, DescribeGroupsResponse, ListGroupsResponse, OffsetDeleteRequest, OffsetDeleteResponse};
 use ottla_protocol::messages::delete_groups_response::DeletableGroupResult;
 use ottla_protocol::messages::describe_groups_response::DescribedGroup;
 use ottla_protocol::messages::list_groups_response::ListedGroup;
-use ottla_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
+use ottla_protocol::messages::offset_delete_response::{
+    OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
+};
+use ottla_protocol::messages::{
+    ConsumerGroupDescribeResponse, DeleteGroupsResponse, DescribeGroupsResponse,
+    ListGroupsResponse, OffsetDeleteRequest, OffsetDeleteResponse,
+    consumer_group_describe_response,
+};
 use ottla_protocol::schema::{Encoding, Field as _};
-use ottla_metadata::response_budget;
-use ottla_metadata::response_budget::ResponseBudget;
 
 use super::message::{AfterAppend, GroupFilter};
 use super::offsets::tombstone;

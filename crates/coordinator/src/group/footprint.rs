@@ -25,7 +25,7 @@ pub(super) struct Footprint {
 
 impl Footprint {
     /// That of group `id`, whose members take this many bytes.
-    pub(super) fn of(id: &str, members: usize) -> Self {
+    pub(super) fn for_group(id: &str, members: usize) -> Self {
         Self {
             members,
             offsets: GROUP + 4 * id.len(),

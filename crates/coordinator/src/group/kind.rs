@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::Timestamp;
 use ottla_protocol::group_type::GroupType;
+use ottla_protocol::ids::Timestamp;
 
 use super::classic::ClassicGroup;
 use super::consumer::ConsumerGroup;

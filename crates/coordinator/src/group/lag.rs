@@ -24,9 +24,9 @@ pub use self::leaders::{Leaders, Position};
 use super::coordinator::GroupCoordinator;
 use super::message::{GroupRequest, GroupResponse};
 use super::sample::ShardSample;
-use ottla_partition::error_code;
 use ottla_metadata::image::MetadataImage;
 use ottla_partition::Partition;
+use ottla_partition::error_code;
 use ottla_partition::record_count::MarkerSearch;
 use ottla_partition::topic::Topic;
 use ottla_telemetry::sample::group::{Lag, age_ms};
@@ -108,7 +108,7 @@ impl<'a> GroupLags<'a> {
 
     /// The lag of `group`, which has committed `committed`; `None` if it is unknown. If another broker leads the partition,
     /// it is the lag that the group had when that broker was last asked.
-    pub fn of(
+    pub fn partition_lag(
         &mut self,
         group: &Arc<str>,
         topic: &Arc<str>,
@@ -161,7 +161,7 @@ impl PartitionLag {
     ) -> Result<Self, ResponseError> {
         let unreadable = |error| {
             partition.report_damage(committed, &error);
-            error_code::of_read(&error)
+            error_code::for_read_error(&error)
         };
         let visible = partition.visible_via(Source::Disk, now);
         let offsets = visible.map_err(unreadable)?.offsets;
@@ -171,7 +171,8 @@ impl PartitionLag {
             age: Age::InLog(Arc::clone(partition)),
             start,
             end,
-            lag: Lag::of(committed, start, end).with_records(records.map_err(unreadable)?),
+            lag: Lag::from_offsets(committed, start, end)
+                .with_records(records.map_err(unreadable)?),
             is_beyond_end: committed > end,
         })
     }
@@ -182,7 +183,7 @@ impl PartitionLag {
             age: Age::Reported(age_ms),
             start,
             end,
-            lag: Lag::of(committed, start, end),
+            lag: Lag::from_offsets(committed, start, end),
             is_beyond_end: committed > end,
         }
     }

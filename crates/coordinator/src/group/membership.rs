@@ -10,10 +10,12 @@ use std::sync::Arc;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
 use ottla_protocol::messages::leave_group_response::MemberResponse;
-use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest};
+use ottla_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest,
+    JoinGroupRequest, LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest,
+};
 use ottla_runtime::computation;
 
-use super::{GroupShard, classic, consumer};
 use super::classic::ClassicGroup;
 use super::consumer::{ConsumerGroup, Downgrading};
 use super::heartbeat_error::HeartbeatError;
@@ -21,6 +23,7 @@ use super::kind::Group;
 use super::message::{AfterAppend, DeferredResponse, Downgrade, Origin, Upgrade};
 use super::records::GroupRecord;
 use super::timer::TimerKey;
+use super::{GroupShard, classic, consumer};
 use crate::shard::ReplyTo;
 
 /// Maximum number of protocols in a JoinGroup, since each is compared with those of all other members. Clients send one

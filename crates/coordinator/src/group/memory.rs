@@ -32,7 +32,7 @@ impl GroupLimits {
     }
 
     /// The limits of a broker.
-    pub(super) fn of(config: &BrokerConfig) -> Self {
+    pub(super) fn from_config(config: &BrokerConfig) -> Self {
         Self::within(
             &|kind| config.budget_share(kind),
             config.groups.ottla_group_members_memory_bytes,
@@ -130,7 +130,7 @@ impl GroupMemory {
     /// Reserve `more` bytes for committed offsets of a group, which may be new.
     pub(super) fn admit_offsets(&mut self, id: &str, more: usize) -> Result<(), LimitReached> {
         if more > 0 {
-            self.admit(id, Footprint::of(id, 0))?;
+            self.admit(id, Footprint::for_group(id, 0))?;
             let claimant = self.claimant(id);
             self.offsets.grow(more, claimant, id)?;
             self.committed += more;

@@ -3,19 +3,30 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use ottla_metadata::response_budget::ResponseBudget;
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::streams_group_describe::StreamsGroupDescribeResponse;
-use ottla_protocol::declared::streams_group_heartbeat::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::{ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, DeleteGroupsResponse, DescribeGroupsResponse, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest, ListGroupsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
-use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use ottla_protocol::declared::alter_share_group_offsets::AlterShareGroupOffsetsRequest;
 use ottla_protocol::declared::share_group_describe::ShareGroupDescribeResponse;
-use ottla_protocol::declared::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use ottla_protocol::declared::share_group_heartbeat::{
+    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+};
+use ottla_protocol::declared::streams_group_describe::StreamsGroupDescribeResponse;
+use ottla_protocol::declared::streams_group_heartbeat::{
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+};
 use ottla_protocol::ids::TopicId;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
+use ottla_protocol::messages::{
+    ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+    DeleteGroupsResponse, DescribeGroupsResponse, HeartbeatRequest, HeartbeatResponse,
+    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest,
+    ListGroupsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest,
+    OffsetDeleteResponse, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest,
+    TxnOffsetCommitResponse,
+};
 use ottla_protocol::record::EndTxnMarker;
-use ottla_metadata::response_budget::ResponseBudget;
 
 use super::records::{GroupRecord, InternalTopic};
 use super::sample::ShardSample;
@@ -117,7 +128,7 @@ pub struct GroupFilter {
 
 impl GroupFilter {
     /// The filter of a request. It uses sets, because a request can contain any number of names.
-    pub fn of(request: &ListGroupsRequest) -> Self {
+    pub fn from_request(request: &ListGroupsRequest) -> Self {
         let lower = |text: &StrBytes| text.trim().to_lowercase();
         Self {
             states: request.states_filter.iter().map(lower).collect(),

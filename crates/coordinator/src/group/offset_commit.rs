@@ -6,11 +6,11 @@ use ottla_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TxnOff
 use ottla_telemetry::events::Action;
 use ottla_telemetry::events::words::quoted;
 
-use super::{GroupShard, offsets};
 use super::kind::Group;
 use super::message::{AfterAppend, Origin};
 use super::offsets::{NewOffset, is_too_long};
 use super::records::GroupRecord;
+use super::{GroupShard, offsets};
 use crate::shard::{ReplyTo, TransactionalProducer};
 
 /// The record of a committed offset takes at least this, without its names and metadata, bytes.
@@ -184,7 +184,7 @@ impl GroupShard {
             let results = topics.flat_map(|topic| &mut topic.partitions);
             let mut results = results.filter(|result| result.error_code == 0);
             records.retain(|record| {
-                let fits = self.offsets.growth(id, NewOffset::of(record)) == 0;
+                let fits = self.offsets.growth(id, NewOffset::from_record(record)) == 0;
                 if let Some(result) = results.next().filter(|_| !fits) {
                     result.error_code = NO_ROOM.code();
                 }

@@ -75,7 +75,7 @@ impl GroupShard {
             has_own_retention: false,
             leaves_none: !self.offsets.has_open_transaction(id),
         };
-        let Some(topics) = self.offsets.of(id) else {
+        let Some(topics) = self.offsets.for_group(id) else {
             return expired;
         };
         let empty_since = match group.offset_expiration() {
@@ -126,7 +126,7 @@ impl GroupShard {
             let current = self.shard.topics.by_name(topic).map(|current| current.id);
             let deleted = self
                 .offsets
-                .of_topic(topic)
+                .for_topic(topic)
                 .into_iter()
                 .filter(|(group, partition)| {
                     let committed = self.offsets.get(group, topic, *partition);

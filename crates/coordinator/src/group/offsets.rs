@@ -50,7 +50,7 @@ pub(super) struct NewOffset<'a> {
 
 impl<'a> NewOffset<'a> {
     /// The offset that a record commits.
-    pub(super) fn of(record: &'a GroupRecord) -> Option<Self> {
+    pub(super) fn from_record(record: &'a GroupRecord) -> Option<Self> {
         let GroupRecord::OffsetCommit(key, Some(value)) = record else {
             return None;
         };
@@ -115,7 +115,7 @@ impl Offsets {
     }
 
     /// The committed offsets of a group.
-    pub fn of(&self, group: &str) -> Option<&TopicOffsets> {
+    pub fn for_group(&self, group: &str) -> Option<&TopicOffsets> {
         self.by_group.get(group)
     }
 
@@ -155,7 +155,7 @@ impl Offsets {
     }
 
     /// The groups and partitions with committed or pending offsets for a topic.
-    pub fn of_topic(&self, topic: &str) -> BTreeSet<(Arc<str>, i32)> {
+    pub fn for_topic(&self, topic: &str) -> BTreeSet<(Arc<str>, i32)> {
         let pending = self.pending.values().flatten();
         let groups = self.by_group.iter().chain(pending);
         groups

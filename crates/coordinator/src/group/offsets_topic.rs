@@ -1,11 +1,11 @@
 //! Creates `__consumer_offsets` when it is first needed.
 
+use ottla_config::topic_name::OFFSETS_TOPIC;
+use ottla_metadata::service::MetadataService;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
-use ottla_metadata::service::MetadataService;
-use ottla_config::topic_name::OFFSETS_TOPIC;
 
 use super::coordinator::GroupCoordinator;
 use crate::internal_topic;

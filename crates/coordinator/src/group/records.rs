@@ -21,7 +21,10 @@ pub use share::*;
 pub use streams::*;
 
 pub use crate::record::EncodedRecord;
-use crate::record::{CoordinatorRecord, KEY, RecordType, decode_key, decode_value, encode_key, encode_value, record_type};
+use crate::record::{
+    CoordinatorRecord, KEY, RecordType, decode_key, decode_value, encode_key, encode_value,
+    record_type,
+};
 pub use ottla_protocol::schema::{Blob, DecodeError, EncodeError};
 use ottla_protocol::schema::{Encoding, Field, Message, MessageSchema, Value};
 

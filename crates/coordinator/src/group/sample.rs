@@ -82,7 +82,7 @@ impl GroupShard {
             protocol: group.type_name(),
             state: group.state_name(),
             members: group.member_count(),
-            offsets: (self.offsets.of(id).into_iter().flatten())
+            offsets: (self.offsets.for_group(id).into_iter().flatten())
                 .flat_map(|(topic, partitions)| {
                     let partitions = without_outdated(&*self.shard.topics, topic, partitions);
                     partitions.map(|(index, at)| (topic.clone(), *index, at.offset))

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use ottla_protocol::declared::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 
-use super::{GroupShard, streams};
 use super::heartbeat_error::HeartbeatError;
 use super::kind::Group;
 use super::membership::RETRY_MS;
@@ -15,6 +14,7 @@ use super::message::{AfterAppend, Origin, StreamsHeartbeat};
 use super::records::GroupRecord;
 use super::streams::StreamsGroup;
 use super::timer::TimerKey;
+use super::{GroupShard, streams};
 use crate::shard::ReplyTo;
 
 impl GroupShard {

@@ -4,8 +4,8 @@
 //! comes before the work is done if the change is certain to be too large.
 
 use ottla_protocol::ResponseError;
-use ottla_telemetry::memory_limit::shortened;
 use ottla_telemetry::log::Repeats;
+use ottla_telemetry::memory_limit::shortened;
 
 use super::heartbeat_error::HeartbeatError;
 use super::message::GroupResponse;

@@ -3,12 +3,12 @@
 use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwapOption;
-use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
-use ottla_storage::lock::lock;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::record::NO_LEADER;
 use ottla_partition::manager::PartitionManager;
 use ottla_partition::topic::Topic;
+use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
+use ottla_storage::lock::lock;
 
 use super::CoordinatorRuntime;
 use crate::group::partition_for;

@@ -5,25 +5,27 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_partition::flushed_offset::CommitWait;
+use ottla_partition::pending_commits::PendingCommits;
+use ottla_partition::{NotAppended, Partition, Uncommitted};
 use ottla_protocol::ResponseError;
 use ottla_protocol::compression::Codec;
 use ottla_protocol::ids::{LeaderEpoch, Offset, Sequence};
 use ottla_protocol::record::EndTxnMarker;
 use ottla_protocol::record::builder::BatchBuilder;
+use ottla_runtime::computation::spawn;
 use ottla_storage::append::AppendOrigin;
 use ottla_storage::error::AppendError;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
-use ottla_runtime::computation::spawn;
-use ottla_partition::flushed_offset::CommitWait;
-use ottla_partition::pending_commits::PendingCommits;
-use ottla_partition::{NotAppended, Partition, Uncommitted};
 
 use super::{Answer, Call, ShardContext};
 use crate::loader;
 use crate::loader::LoadError;
 use crate::record::CoordinatorRecord;
-use crate::shard::{AppendFailure, Deadline, Effect, Now, RecordOrigin, ReplyTo, Shard, TransactionalProducer};
+use crate::shard::{
+    AppendFailure, Deadline, Effect, Now, RecordOrigin, ReplyTo, Shard, TransactionalProducer,
+};
 
 /// The most that a record adds to its key and value, in bytes.
 const RECORD_OVERHEAD: usize = 36;

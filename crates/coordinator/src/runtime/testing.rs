@@ -4,11 +4,11 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_partition::Partition;
 use ottla_protocol::compression::Codec;
 use ottla_protocol::ids::LeaderEpoch;
-use tokio::sync::oneshot;
 use ottla_runtime::clock::SystemClock;
-use ottla_partition::Partition;
+use tokio::sync::oneshot;
 
 use super::ShardContext;
 use super::task::ShardTask;

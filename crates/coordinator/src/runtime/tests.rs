@@ -6,26 +6,32 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::path::Path;
 
-use ottla_protocol::compression::Compression;
-use ottla_protocol::ids::{LeaderEpoch, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicPartition};
-use ottla_protocol::messages::TxnOffsetCommitRequest;
-use ottla_protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
-use ottla_protocol::record::EndTxnMarker;
-use ottla_storage::append::AppendOrigin;
-use ottla_storage::fs::crash::CrashFs;
-use ottla_storage::{Disposition, Fs, LogConfig, LogDir, LogManager};
-use ottla_runtime::clock::SystemClock;
 use ottla_config::{BrokerConfig, TopicConfig};
 use ottla_partition::Partition;
 use ottla_partition::disk_space::DiskSpace;
 use ottla_partition::flusher::Flusher;
 use ottla_partition::topic_rules::TopicRules;
 use ottla_partition::verification::{Verification, VerificationGuard};
+use ottla_protocol::compression::Compression;
+use ottla_protocol::ids::{
+    LeaderEpoch, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicPartition,
+};
+use ottla_protocol::messages::TxnOffsetCommitRequest;
+use ottla_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use ottla_protocol::record::EndTxnMarker;
+use ottla_runtime::clock::SystemClock;
+use ottla_storage::append::AppendOrigin;
+use ottla_storage::fs::crash::CrashFs;
+use ottla_storage::{Disposition, Fs, LogConfig, LogDir, LogManager};
 
 use super::testing::Groups;
 use super::*;
 use crate::group::message::{GroupRequest, GroupResponse};
-use crate::shard::{AppendFailure, Deadline, Effect, Now, RecordOrigin, ReplyTo, TransactionalProducer};
+use crate::shard::{
+    AppendFailure, Deadline, Effect, Now, RecordOrigin, ReplyTo, TransactionalProducer,
+};
 use crate::{internal_topic, loader};
 
 const PRODUCER: (ProducerId, ProducerEpoch) = (ProducerId(1), ProducerEpoch(0));

@@ -8,27 +8,30 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{BrokerId, Offset, PartitionIndex, TopicId};
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::create_topics_request::CreatableTopic;
-use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::Instant;
 use ottla_client::Brokers;
-use ottla_runtime::clock::Clock;
-use ottla_runtime::computation::spawn;
 use ottla_config::ShareSettings;
+use ottla_config::topic_name::SHARE_STATE_TOPIC;
 use ottla_metadata::delta::MetadataDelta;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::incarnation;
 use ottla_metadata::metadata_publisher::MetadataPublisher;
 use ottla_metadata::service::MetadataService;
-use ottla_config::topic_name::SHARE_STATE_TOPIC;
 use ottla_partition::manager::PartitionManager;
 use ottla_partition::topic::Topic;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{BrokerId, Offset, PartitionIndex, TopicId};
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::create_topics_request::CreatableTopic;
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::Shutdown;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::Instant;
 
-use super::message::{SharePartitionKey, ShareRequest, ShareResponse, StateError, StateSummary, StateUpdate, StoredState};
+use super::message::{
+    SharePartitionKey, ShareRequest, ShareResponse, StateError, StateSummary, StateUpdate,
+    StoredState,
+};
 use super::other_brokers::OtherBrokers;
 use super::partitions::Partitions;
 use super::{ShareConfig, ShareShard};

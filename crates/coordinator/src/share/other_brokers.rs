@@ -10,13 +10,13 @@ mod wire;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
+use ottla_client::Brokers;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::BrokerId;
-use tokio::runtime::Handle;
-use tokio::sync::oneshot;
-use ottla_client::Brokers;
 use ottla_runtime::computation::spawn;
 use ottla_storage::lock::lock;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 
 use self::queue::{Asked, Queue};
 use super::message::{SharePartitionKey, ShareRequest, ShareResponse};

@@ -1,7 +1,7 @@
 //! The partitions whose progress the share coordinator stores: whether they exist, and their current leader epochs.
 
-use ottla_protocol::ids::{LeaderEpoch, PartitionIndex};
 use ottla_metadata::cache::MetadataCache;
+use ottla_protocol::ids::{LeaderEpoch, PartitionIndex};
 
 use super::message::SharePartitionKey;
 

@@ -6,7 +6,10 @@
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::schema::{DecodeError, EncodeError, Message, MessageSchema, Value, messages};
 
-use crate::record::{CoordinatorRecord, EncodedRecord, RecordType, decode_key, decode_value, encode_key, encode_value, record_type};
+use crate::record::{
+    CoordinatorRecord, EncodedRecord, RecordType, decode_key, decode_value, encode_key,
+    encode_value, record_type,
+};
 
 messages! {
     /// Key of both types: a partition in a share group.

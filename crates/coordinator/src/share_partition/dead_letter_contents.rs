@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ottla_partition::{Isolation, Partition};
 use ottla_protocol::ids::Offset;
 use ottla_protocol::record::{BatchHeader, RecordError, StoredRecords};
 use ottla_storage::fs::Source;
-use ottla_partition::{Isolation, Partition};
 
 use super::dead_letters::{Contents, DeadLetters};
 use crate::loader::{LoadError, batches, read_range};
@@ -111,8 +111,8 @@ mod tests {
     use ottla_protocol::ids::{LeaderEpoch, PartitionIndex, Timestamp};
 
     use super::*;
-    use ottla_partition::testing::{Node, batch};
     use crate::share_partition::dead_letters::Cause;
+    use ottla_partition::testing::{Node, batch};
 
     /// A message of format v0 without a key.
     fn message(offset: i64, codec: Compression, value: &[u8]) -> Vec<u8> {
@@ -165,7 +165,7 @@ mod tests {
         });
         let contents = Contents::read(partition, &letters, 0, 1 << 20).unwrap();
         assert_eq!(contents.end, i64::MAX);
-        let values = (0..7).filter_map(|offset| contents.of(offset).1);
+        let values = (0..7).filter_map(|offset| contents.key_and_value(offset).1);
         assert_eq!(values.collect::<Vec<_>>(), [[0], [2], [3], [6]]);
     }
 }

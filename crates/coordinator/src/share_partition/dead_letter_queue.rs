@@ -8,17 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{BrokerId, PartitionIndex};
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::create_topics_request::CreatableTopic;
-use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use ottla_protocol::messages::{CreateTopicsRequest, ProduceRequest};
-use ottla_protocol::record::ValidBatch;
 use ottla_client::{Brokers, Lane};
-use ottla_runtime::clock::Clock;
-use ottla_runtime::computation::spawn;
-use ottla_storage::lock::lock;
 use ottla_metadata::record::NO_LEADER;
 use ottla_metadata::service::MetadataService;
 use ottla_partition::Partition;
@@ -26,7 +16,17 @@ use ottla_partition::decompressed_limit::DecompressedLimit;
 use ottla_partition::manager::PartitionManager;
 use ottla_partition::pending_commits::PendingCommits;
 use ottla_partition::topic::Topic;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{BrokerId, PartitionIndex};
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::create_topics_request::CreatableTopic;
+use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::messages::{CreateTopicsRequest, ProduceRequest};
+use ottla_protocol::record::ValidBatch;
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::Shutdown;
+use ottla_storage::lock::lock;
 use ottla_telemetry::log::Repeats;
 
 use super::counters::DeadLetterCounters;
@@ -137,7 +137,7 @@ impl DeadLetterQueue {
     ) -> Result<(), Failure> {
         let find = || {
             let image = self.metadata.image();
-            DeadLetterTopic::of(&key.group, &image, &self.metadata.config)
+            DeadLetterTopic::for_group(&key.group, &image, &self.metadata.config)
         };
         let mut topic = find()?;
         if topic.is_missing {
@@ -199,7 +199,7 @@ impl DeadLetterQueue {
         letters: &[DeadLetters],
         from: i64,
     ) -> Result<Contents, Failure> {
-        let max_content = DecompressedLimit::of_produced(&self.metadata.config);
+        let max_content = DecompressedLimit::for_produced(&self.metadata.config);
         let (partition, letters) = (Arc::clone(source), letters.to_vec());
         let read = move || Contents::read(&partition, &letters, from, max_content);
         match spawn::blocking(read).await {
@@ -336,7 +336,7 @@ async fn produce_to(
     let answer = brokers
         .call(
             leader,
-            Lane::of_partition(index.0),
+            Lane::for_partition(index.0),
             &request,
             PRODUCE_BY_NAME,
         )

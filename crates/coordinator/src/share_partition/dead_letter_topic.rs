@@ -42,7 +42,7 @@ pub(super) enum UnusableTopic {
 
 impl DeadLetterTopic {
     /// The topic that a group is configured with.
-    pub(super) fn of(
+    pub(super) fn for_group(
         group: &str,
         image: &MetadataImage,
         config: &BrokerConfig,

@@ -75,7 +75,7 @@ impl Contents {
     };
 
     /// Key and value of the record at `offset`.
-    pub(super) fn of(&self, offset: i64) -> (Option<&[u8]>, Option<&[u8]>) {
+    pub(super) fn key_and_value(&self, offset: i64) -> (Option<&[u8]>, Option<&[u8]>) {
         let record = self.records.get(&offset);
         record.map_or((None, None), |(key, value)| {
             (key.as_deref(), value.as_deref())
@@ -121,7 +121,7 @@ pub(super) fn next_batch(
             .iter()
             .map(|(key, value)| HEADER_OVERHEAD + key.len() + len(*value));
         let plain = RECORD_OVERHEAD + of_headers.sum::<usize>();
-        let (mut key, mut value) = contents.of(at);
+        let (mut key, mut value) = contents.key_and_value(at);
         if HEADER_LEN + plain + len(key) + len(value) > max_bytes {
             (key, value) = (None, None);
         }

@@ -5,9 +5,9 @@
 //! and a leader shares only records up to the epoch that it has stored. So progress beyond the end of that epoch in the log
 //! belongs to records that are lost.
 
+use ottla_partition::Partition;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::LeaderEpoch;
-use ottla_partition::Partition;
 
 use crate::share::coordinator::ShareCoordinator;
 use crate::share::message::{SharePartitionKey, StateError, StateUpdate, StoredState};
@@ -21,7 +21,7 @@ pub(super) async fn read_without_lost_records(
 ) -> Result<StoredState, StateError> {
     // This comes first, because a read replaces the stored epoch.
     if let Some((stored, epoch)) =
-        of_earlier_epoch(coordinator, key, partition, leader_epoch).await?
+        lost_in_earlier_epoch(coordinator, key, partition, leader_epoch).await?
         && let Some((_, end)) = partition.end_offset_for_epoch(epoch)
         && let Some(kept) = below(&stored, end.0)
     {
@@ -38,7 +38,7 @@ pub(super) async fn read_without_lost_records(
 }
 
 /// The state, if an earlier leader has stored it, with the last epoch that it can refer to.
-async fn of_earlier_epoch(
+async fn lost_in_earlier_epoch(
     coordinator: &ShareCoordinator,
     key: &SharePartitionKey,
     partition: &Partition,

@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
-use tokio::sync::oneshot;
 use ottla_storage::lock::lock;
+use tokio::sync::oneshot;
 
 use super::dead_letters::DeadLetters;
-use super::share_partition::{AcknowledgeError, Acknowledgement, FetchRange, SharePartition, StateWrite};
+use super::group_settings::ShareGroupSettings;
+use super::share_partition::{
+    AcknowledgeError, Acknowledgement, FetchRange, SharePartition, StateWrite,
+};
 use super::waiting::WaitingMembers;
 use crate::share::message::{SharePartitionKey, StateUpdate};
 use crate::share::records;
-use super::group_settings::ShareGroupSettings;
 
 /// Resolves when an acknowledgement is written.
 pub(super) type Written = oneshot::Receiver<Result<(), ResponseError>>;

@@ -11,21 +11,21 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
-use tokio::sync::OnceCell;
 use ottla_client::Brokers;
-use ottla_runtime::clock::Clock;
-use ottla_runtime::computation::spawn;
 use ottla_config::offset_reset::OffsetReset;
 use ottla_config::state_budget::StateKind;
 use ottla_config::{BrokerConfig, dynamic_group};
-use ottla_storage::lock::lock;
 use ottla_metadata::service::MetadataService;
 use ottla_partition::Partition;
 use ottla_partition::manager::PartitionManager;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::Shutdown;
+use ottla_storage::lock::lock;
 use ottla_telemetry::Telemetry;
+use tokio::sync::OnceCell;
 
 use super::counters::{AcknowledgementCounters, DeadLetterCounters};
 use super::dead_letter_queue::DeadLetterQueue;
@@ -34,7 +34,9 @@ use super::dead_letters::Cause;
 use super::group_settings::ShareGroupSettings;
 use super::in_flight::Settled;
 use super::lost_records::read_without_lost_records;
-use super::share_partition::{AcknowledgeError, Acknowledgement, SharePartition, StateBatch, StoredState};
+use super::share_partition::{
+    AcknowledgeError, Acknowledgement, SharePartition, StateBatch, StoredState,
+};
 use super::share_partition_handle::SharePartitionHandle;
 use super::share_session::{Member, ShareSessions};
 use crate::share::coordinator::ShareCoordinator;
@@ -332,13 +334,16 @@ impl SharePartitionManager {
         if self.dependencies.metadata.config.is_single_node() {
             return;
         }
-        let checks = self.of_group(group).into_iter().map(|shared| async move {
-            let epoch = shared.lock().partition.state_epoch();
-            let stored = self.dependencies.coordinator.summarize(shared.key.clone());
-            if (stored.await).is_ok_and(|it| it.state_epoch > epoch || it.start_offset < 0) {
-                shared.close();
-            }
-        });
+        let checks = self
+            .group_partitions(group)
+            .into_iter()
+            .map(|shared| async move {
+                let epoch = shared.lock().partition.state_epoch();
+                let stored = self.dependencies.coordinator.summarize(shared.key.clone());
+                if (stored.await).is_ok_and(|it| it.state_epoch > epoch || it.start_offset < 0) {
+                    shared.close();
+                }
+            });
         // Without an answer, the next write finds it out.
         let _unless_too_late = tokio::time::timeout(CHECK_LIMIT, join_all(checks)).await;
     }
@@ -348,7 +353,7 @@ impl SharePartitionManager {
     }
 
     /// The partitions of a group that are in memory.
-    fn of_group(&self, group: &str) -> Vec<Arc<SharePartitionHandle>> {
+    fn group_partitions(&self, group: &str) -> Vec<Arc<SharePartitionHandle>> {
         let partitions = lock(&self.partitions);
         let first = SharePartitionKey {
             group: group.into(),
@@ -477,7 +482,7 @@ impl SharePartitionManager {
     fn release(self: &Arc<Self>, member: &Member) {
         let settings = self.settings(&member.group);
         let mut writes = self.writes();
-        for shared in self.of_group(&member.group) {
+        for shared in self.group_partitions(&member.group) {
             if shared
                 .lock()
                 .partition
@@ -494,7 +499,7 @@ impl SharePartitionManager {
         if self.sessions.has_members(group) {
             return;
         }
-        for shared in self.of_group(group) {
+        for shared in self.group_partitions(group) {
             let mut partitions = lock(&self.partitions);
             // A member that has come back meanwhile may use the partition.
             if !self.sessions.has_members(group) && shared.close_if_clean() {

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use ottla_config::state_budget::BudgetShare;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
-use ottla_config::state_budget::BudgetShare;
 use ottla_storage::lock::lock;
 use ottla_telemetry::memory_limit::{Claimant, MemoryLimit, Reservation};
 use ottla_telemetry::{LimitUsage, Page};

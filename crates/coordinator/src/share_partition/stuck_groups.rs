@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::ids::PartitionIndex;
-use ottla_text::first_of;
 use ottla_telemetry::events::words::counted;
 use ottla_telemetry::problem::{Kind, Problem, Subject, Text};
+use ottla_text::first_of;
 
 use super::share_partition_handle::SharePartitionHandle;
 use super::share_partition_manager::SharePartitionManager;

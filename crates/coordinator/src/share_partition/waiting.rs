@@ -6,8 +6,8 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, Weak};
 
-use ottla_storage::lock::lock;
 use ottla_partition::waiters::{Waiters, Wakeup};
+use ottla_storage::lock::lock;
 
 /// The requests that wait for records of a share partition.
 #[derive(Debug, Default)]

@@ -6,20 +6,22 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::declared::ottla_open_transactions::{OttlaOpenTransactionsResponse, PartitionTransaction};
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, ProducerEpoch, ProducerId};
-use ottla_runtime::clock::Clock;
+use ottla_config::topic_name::TRANSACTIONS_TOPIC;
 use ottla_config::{BrokerConfig, TransactionSettings};
 use ottla_metadata::cache::MetadataCache;
-use ottla_metadata::restore::ClusterRestore;
 use ottla_metadata::delta::MetadataDelta;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::metadata_publisher::MetadataPublisher;
 use ottla_metadata::producer_id_manager::ProducerIdManager;
-use ottla_config::topic_name::TRANSACTIONS_TOPIC;
+use ottla_metadata::restore::ClusterRestore;
 use ottla_partition::manager::PartitionManager;
 use ottla_partition::topic::Topic;
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_open_transactions::{
+    OttlaOpenTransactionsResponse, PartitionTransaction,
+};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, ProducerEpoch, ProducerId};
+use ottla_runtime::clock::Clock;
 use ottla_runtime::shutdown::Shutdown;
 use ottla_telemetry::Page;
 
@@ -92,7 +94,7 @@ impl TransactionCoordinator {
 
     /// Create a coordinator without shards; [`Self::start`] starts them. Must be called within an async runtime.
     pub fn new(dependencies: Dependencies, config: &BrokerConfig) -> Arc<Self> {
-        let limits = TransactionLimits::of(config);
+        let limits = TransactionLimits::from_config(config);
         let partitions = Arc::clone(&dependencies.partitions);
         let shards = CurrentRuntime::new(TRANSACTIONS_TOPIC, partitions);
         Arc::new_cyclic(|this| Self {
@@ -151,7 +153,7 @@ impl TransactionCoordinator {
         let cluster = (self.dependencies.others.as_ref()).map(|it| Arc::clone(&it.metadata));
         let timeouts = Arc::clone(&self.timeouts);
         let new_shard = move || {
-            let restore = (cluster.as_ref()).and_then(|it| ClusterRestore::of(&it.load()));
+            let restore = (cluster.as_ref()).and_then(|it| ClusterRestore::from_image(&it.load()));
             let shard = TransactionShard::new(Arc::clone(&config), Arc::clone(&level) as _);
             shard
                 .limited_by(&limits)

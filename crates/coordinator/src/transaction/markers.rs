@@ -13,18 +13,18 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{BrokerId, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
-use ottla_protocol::record::EndTxnMarker;
-use tokio::time::{Instant, timeout_at};
-use ottla_runtime::clock::Clock;
-use ottla_runtime::computation::in_order::InOrder;
 use ottla_config::topic_name::OFFSETS_TOPIC;
 use ottla_partition::manager::PartitionManager;
 use ottla_partition::pending_commits::PendingCommits;
 use ottla_partition::verification::VerificationGuard;
 use ottla_partition::{Partition, Produced};
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{BrokerId, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
+use ottla_protocol::record::EndTxnMarker;
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::in_order::InOrder;
 use ottla_telemetry::log::Repeats;
+use tokio::time::{Instant, timeout_at};
 
 use super::message::Markers;
 use super::metadata::EPOCH_BUMP_LEVEL;
@@ -60,7 +60,7 @@ pub struct Marker {
 
 impl Marker {
     /// The marker of a transaction whose coordinator has this epoch.
-    pub fn of(markers: &Markers, coordinator_epoch: i32) -> Self {
+    pub fn from_markers(markers: &Markers, coordinator_epoch: i32) -> Self {
         Self {
             id: markers.producer.id,
             epoch: markers.producer.epoch,
@@ -176,7 +176,7 @@ impl MarkerWriter {
                 written.await
             }
             None => {
-                let marker = Marker::of(markers, coordinator_epoch);
+                let marker = Marker::from_markers(markers, coordinator_epoch);
                 self.write_here(marker, targets).await
             }
         };

@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
-use ottla_protocol::ResponseError;
 use ottla_config::BrokerConfig;
 use ottla_config::state_budget::{BudgetShare, StateKind};
-use ottla_telemetry::memory_limit::{Claimant, MemoryLimit, Reservation};
+use ottla_protocol::ResponseError;
 use ottla_telemetry::Page;
+use ottla_telemetry::memory_limit::{Claimant, MemoryLimit, Reservation};
 
 use super::state::Partitions;
 
@@ -36,7 +36,7 @@ impl TransactionLimits {
     }
 
     /// The limits of a broker.
-    pub(super) fn of(config: &BrokerConfig) -> Self {
+    pub(super) fn from_config(config: &BrokerConfig) -> Self {
         let bytes = config.transactions.ottla_transactions_memory_bytes;
         Self::within(&|kind| config.budget_share(kind), bytes)
     }

@@ -8,16 +8,23 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use ottla_client::{Brokers, Lane};
+use ottla_metadata::cache::MetadataCache;
+use ottla_metadata::record::NO_LEADER;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, PartitionIndex};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
-use ottla_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use ottla_protocol::messages::{AddPartitionsToTxnRequest, ProducerId as WireId, TopicName, TransactionalId, WriteTxnMarkersRequest};
-use ottla_client::{Brokers, Lane};
+use ottla_protocol::messages::add_partitions_to_txn_request::{
+    AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
+use ottla_protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic,
+};
+use ottla_protocol::messages::{
+    AddPartitionsToTxnRequest, ProducerId as WireId, TopicName, TransactionalId,
+    WriteTxnMarkersRequest,
+};
 use ottla_runtime::computation::in_order::InOrder;
-use ottla_metadata::cache::MetadataCache;
-use ottla_metadata::record::NO_LEADER;
 
 use super::message::{Markers, Producer};
 use super::state::Partitions;

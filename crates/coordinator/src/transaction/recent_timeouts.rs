@@ -66,7 +66,7 @@ impl RecentTimeouts {
     }
 
     /// The timeout in ms, if a transaction has exceeded it since a producer was last initialized.
-    pub fn of_current_producer(&self, id: &str) -> Option<i32> {
+    pub fn for_current_producer(&self, id: &str) -> Option<i32> {
         let all = lock(&self.0);
         let timeouts = all.get(cut(id)).filter(|it| !it.is_replaced)?;
         Some(timeouts.timeout_ms)
@@ -125,9 +125,9 @@ mod tests {
         let isolated = |second| timeouts.isolated(Duration::from_secs(second));
         assert_eq!(isolated(12), [("stuck".into(), 5000)]);
         assert_eq!(isolated(400), []);
-        assert_eq!(timeouts.of_current_producer("slow"), Some(5000));
+        assert_eq!(timeouts.for_current_producer("slow"), Some(5000));
         timeouts.initialized("slow");
-        assert_eq!(timeouts.of_current_producer("slow"), None);
+        assert_eq!(timeouts.for_current_producer("slow"), None);
         (0..2 * MAX_IDS).for_each(|id| time_out(&timeouts, &id.to_string(), 0, 13));
         assert_eq!(lock(&timeouts.0).len(), MAX_IDS);
     }

@@ -7,7 +7,10 @@
 use ottla_protocol::schema::{DecodeError, EncodeError, Message, MessageSchema, messages};
 
 use super::state::TransactionState;
-use crate::record::{CoordinatorRecord, EncodedRecord, RecordType, decode_key, decode_value, encode_key, encode_value, record_type};
+use crate::record::{
+    CoordinatorRecord, EncodedRecord, RecordType, decode_key, decode_value, encode_key,
+    encode_value, record_type,
+};
 
 messages! {
     /// Key: the transactional id.

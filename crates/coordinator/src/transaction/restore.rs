@@ -4,12 +4,12 @@
 //! transaction than the one that the coordinator knows, and any later epoch may have been used. So the coordinator writes
 //! markers only for a prepared commit, and only where that transaction is the open one (`restored_commit.rs`). Then it gives
 //! each transactional id a new producer id, and refuses its requests until then. The leaders of the partitions abort what is left open
-//! (`housekeeping/hanging_transactions.rs`).
+//! (`node/housekeeping/hanging_transactions.rs`).
 
 use std::sync::Arc;
 
-use ottla_protocol::ids::{ProducerEpoch, ProducerId};
 use ottla_metadata::restore::ClusterRestore;
+use ottla_protocol::ids::{ProducerEpoch, ProducerId};
 
 use super::message::{AfterAppend, RestoredCommit, Task};
 use super::metadata::TransactionMetadata;

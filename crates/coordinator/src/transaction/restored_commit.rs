@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use ottla_client::{Lane, topic_name};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
 use ottla_protocol::messages::DescribeProducersRequest;
 use ottla_protocol::messages::describe_producers_request::TopicRequest;
-use ottla_client::{Lane, topic_name};
 
 use super::markers::MarkerWriter;
 use super::message::{Markers, RestoredCommit};

@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{ProducerId, Sequence};
 use ottla_partition::Partition;
 use ottla_partition::verification::{Verification, VerificationGuard};
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{ProducerId, Sequence};
 
 use super::message::Producer;
 

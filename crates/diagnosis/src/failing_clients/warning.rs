@@ -1,18 +1,18 @@
 //! Lasting failures as entries in the node's list of problems. No I/O.
 
-use ottla_node::client_usage::refusal::named_resource;
-use ottla_telemetry::problem::argument;
-use ottla_protocol::ResponseError;
 use ottla_node::client_usage::advice;
 use ottla_node::client_usage::error_class::{Work, classify};
 use ottla_node::client_usage::failing::Failing;
+use ottla_node::client_usage::refusal::named_resource;
 use ottla_node::client_usage::refusal::{Cause, failure_of};
+use ottla_protocol::ResponseError;
 use ottla_security::{Operation, ResourceType};
 use ottla_telemetry::events::words::counted;
+use ottla_telemetry::problem::argument;
 use ottla_telemetry::problem::{ANY_PRINCIPAL, Kind, Problem, Severity, Subject, Text};
 
 pub fn kind(failing: &Failing) -> Kind {
-    let work = failing.answer.map(|(api, _)| Work::of(api));
+    let work = failing.answer.map(|(api, _)| Work::from_api(api));
     match failing.cause {
         Cause::TooLarge => Kind::RecordsTooLarge,
         Cause::MissingKey => Kind::RecordsWithoutKey,
@@ -118,9 +118,7 @@ fn text(failing: &Failing) -> Text {
         Cause::Denied { operation, .. } => {
             Text::words(operation) + " on " + resource + " keeps being denied to " + clients
         }
-        Cause::Aborted => {
-            "the transactions of " + resource + " keep being aborted by " + clients
-        }
+        Cause::Aborted => "the transactions of " + resource + " keep being aborted by " + clients,
         Cause::Slow(api) => of_api(api) + " are slow",
         Cause::Stalled(api) => of_api(api) + " keep taking several seconds, and may time out",
         Cause::Throttled => requests + " keep being throttled",
@@ -138,9 +136,7 @@ fn text(failing: &Failing) -> Text {
         }
         Cause::Request | Cause::Routine => requests + " keep being refused",
         _ if failing.subject.is_empty() => requests + " keep being refused",
-        Cause::TooLarge => {
-            resource + " keeps refusing the records of " + clients + " as too large"
-        }
+        Cause::TooLarge => resource + " keeps refusing the records of " + clients + " as too large",
         _ => resource + " keeps refusing the records of " + clients,
     }
 }
@@ -151,7 +147,7 @@ fn usual_for_code(failing: &Failing) -> (&'static str, &'static str) {
         classify(api, *error).is_some_and(|(cause, _)| cause == failing.cause)
     };
     let answer = failing.answer.filter(is_usual);
-    answer.map_or(("", ""), |(api, error)| advice::of(api, error))
+    answer.map_or(("", ""), |(api, error)| advice::advice_for(api, error))
 }
 
 /// The reason, and the error code if the cause does not tell it.
@@ -168,7 +164,7 @@ fn reason(failing: &Failing) -> String {
         cause
             if cause.is_general()
                 || answer.0.ends_with("OffsetCommit")
-                || Work::of(answer.0) == Work::Change =>
+                || Work::from_api(answer.0) == Work::Change =>
         {
             format!("{reason} ({})", failure_of(answer))
         }
@@ -212,9 +208,7 @@ fn usual_advice(failing: &Failing) -> String {
                 "Send smaller batches, or run `ottla topic alter {topic} --config {limit}=BYTES`."
             );
         }
-        Cause::MissingKey => {
-            "Give each record a key, or write to a topic that is not compacted."
-        }
+        Cause::MissingKey => "Give each record a key, or write to a topic that is not compacted.",
         Cause::MissingTopic if error == Some(ResponseError::InvalidTopicException) => {
             "Correct the name in the client."
         }
@@ -280,9 +274,7 @@ fn usual_advice(failing: &Failing) -> String {
         Cause::Connection("proxy_header") => {
             "Turn the PROXY protocol off in the load balancer at that address."
         }
-        Cause::Connection("slow_request") => {
-            "Check the network between the client and the broker."
-        }
+        Cause::Connection("slow_request") => "Check the network between the client and the broker.",
         Cause::Connection("connection_limit") => {
             "Raise the limit that the reason names, or find the clients that open many connections."
         }
@@ -303,9 +295,7 @@ fn advice_on_acl(failing: &Failing, operation: Operation, resource_type: Resourc
     };
     // A client that may not describe something never gets to the request that shows what it wants.
     let choices = match (operation, resource_type) {
-        (Operation::Describe, ResourceType::Topic) => {
-            "write for a producer, read for a consumer"
-        }
+        (Operation::Describe, ResourceType::Topic) => "write for a producer, read for a consumer",
         (Operation::Describe, ResourceType::Group) => "read for a consumer",
         (Operation::Describe, ResourceType::TransactionalId) => "write for a producer",
         _ => "",
@@ -342,7 +332,11 @@ mod tests {
     #[test]
     fn a_client_that_may_not_describe_is_not_assumed_to_write() {
         let advice = |operation| {
-            advice_on_acl(&Failing::in_topic(Cause::Request, "t"), operation, ResourceType::Topic)
+            advice_on_acl(
+                &Failing::in_topic(Cause::Request, "t"),
+                operation,
+                ResourceType::Topic,
+            )
         };
         assert!(advice(Operation::Describe).contains("--operation OPERATION --topic t"));
         assert!(advice(Operation::Write).contains("--operation write --topic t"));

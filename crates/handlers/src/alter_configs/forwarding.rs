@@ -1,12 +1,12 @@
 //! Splits a request to change configs between this broker and the controller, and joins their results in the order of
 //! the request. The responses of AlterConfigs and IncrementalAlterConfigs have the same fields.
 
+use ottla_controller::decisions::RequestedConfig;
+use ottla_metadata::api_error::ApiError;
+use ottla_node::broker::Broker;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::AlterConfigsResponse;
 use ottla_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
-use ottla_node::broker::Broker;
-use ottla_metadata::api_error::ApiError;
-use ottla_controller::decisions::RequestedConfig;
 
 use super::min_insync_replicas;
 use super::preprocess::{Preprocess, ResourceKey};

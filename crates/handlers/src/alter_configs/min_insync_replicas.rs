@@ -1,10 +1,10 @@
 //! Refuses a change of `min.insync.replicas` for which the controllers would clear an ELR that is still needed.
 
-use ottla_node::broker::Broker;
-use ottla_metadata::api_error::ApiError;
 use ottla_controller::decisions::RequestedConfig;
-use ottla_metadata::image::{ConfigResourceType, stale_elr};
+use ottla_metadata::api_error::ApiError;
 use ottla_metadata::image::stale_elr::MIN_INSYNC_REPLICAS as KEY;
+use ottla_metadata::image::{ConfigResourceType, stale_elr};
+use ottla_node::broker::Broker;
 
 /// Check the `configs` that a request has for one resource.
 pub(super) fn check(

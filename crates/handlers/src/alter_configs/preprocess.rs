@@ -5,18 +5,18 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use ottla_config::dynamic::{CLEANER_MEMORY_KEYS, cleaner_fault};
+use ottla_config::{BrokerConfig, dynamic_protection};
+use ottla_controller::decisions::{RequestedConfig, broker_fault, form_fault};
+use ottla_metadata::api_error::ApiError;
+use ottla_metadata::image::ConfigResourceType;
+use ottla_metadata::topic_validation;
+use ottla_node::broker::Broker;
+use ottla_node::request::{RequestContext, forwarded};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_node::broker::Broker;
 use ottla_runtime::computation;
-use ottla_config::dynamic::{CLEANER_MEMORY_KEYS, cleaner_fault};
-use ottla_config::{BrokerConfig, dynamic_protection};
-use ottla_metadata::api_error::ApiError;
-use ottla_controller::decisions::{RequestedConfig, broker_fault, form_fault};
-use ottla_metadata::image::ConfigResourceType;
-use ottla_metadata::topic_validation;
-use ottla_node::request::{RequestContext, forwarded};
 use ottla_security::tls::check_store_change;
 use ottla_security::{Operation, Principal};
 use ottla_telemetry::events;
@@ -141,8 +141,9 @@ impl<'a> Preprocess<'a> {
         };
         // Apache Kafka accepts keys that it does not know: plugins of its brokers in the cluster may read them.
         let is_in_cluster = !metadata.config.is_single_node();
-        let is_foreign =
-            |key: &str| is_in_cluster && ottla_config::key(key).is_none() && !key.starts_with("ottla.");
+        let is_foreign = |key: &str| {
+            is_in_cluster && ottla_config::key(key).is_none() && !key.starts_with("ottla.")
+        };
         broker_fault(own, name, current, configs, is_foreign).or_else(|| {
             let mut changes: Vec<_> = configs
                 .iter()
@@ -362,9 +363,9 @@ mod tests {
     use ottla_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 
     use super::*;
-    use ottla_node::broker::testing::broker;
     use crate::testing::{connection, context};
     use ottla_controller::testing::service;
+    use ottla_node::broker::testing::broker;
 
     /// The error code with which the broker answers by itself.
     fn answer(

@@ -2,9 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 
 use super::{NOT_CONTROLLER, cluster_action};
 use crate::{Errors, Handler, ThrottleTime};

@@ -4,10 +4,10 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::messages::alter_partition_request::BrokerState;
-use ottla_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
 use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::messages::alter_partition_request::BrokerState;
+use ottla_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
 
 use super::{NOT_CONTROLLER, cluster_action};
 use crate::outcomes::{NO_MESSAGE, by_id};

@@ -2,9 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 
 use super::{NOT_CONTROLLER, cluster_action};
 use crate::outcomes::{NO_MESSAGE, by_id};

@@ -4,9 +4,9 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::declared::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::declared::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
 use super::cluster_action;
 use crate::{Errors, Handler, ThrottleTime};

@@ -7,19 +7,21 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::BrokerId;
-use ottla_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse};
-use ottla_quorum::{ChangeError, Peer};
-use tokio::time::timeout;
-use ottla_node::broker::Broker;
 use ottla_config::Endpoint;
-use ottla_metadata::api_error::error_text;
 use ottla_controller::server::ControllerServer;
 use ottla_controller::voter::applied::Applied;
+use ottla_metadata::api_error::error_text;
+use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::BrokerId;
+use ottla_protocol::messages::{
+    AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+};
+use ottla_quorum::{ChangeError, Peer};
 use ottla_telemetry::events::words::listed;
 use ottla_telemetry::events::{Action, NewEvent};
+use tokio::time::timeout;
 
 use crate::raft_voters::{RequestedVoter, VoterError, key, may_alter};
 use crate::{Errors, Handler, ThrottleTime};

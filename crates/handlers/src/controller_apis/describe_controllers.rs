@@ -5,15 +5,15 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_metadata::api_error::error_text;
+use ottla_metadata::record::MetadataVersion;
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::is_of_ottla;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use ottla_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
-use ottla_node::broker::Broker;
-use ottla_node::client_usage::is_of_ottla;
-use ottla_metadata::api_error::error_text;
-use ottla_metadata::record::MetadataVersion;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 
 use crate::describe_cluster::{CONTROLLER, check_endpoint_type};

@@ -6,19 +6,19 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_controller::server::ControllerServer;
+use ottla_controller::voter::details::VoterDetails;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use ottla_protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
 use ottla_quorum::MemberStatus;
 use uuid::Uuid;
-use ottla_node::broker::Broker;
-use ottla_controller::server::ControllerServer;
-use ottla_controller::voter::details::VoterDetails;
-use ottla_node::request::RequestContext;
 
-use crate::{describe_quorum, Errors, Handler, ThrottleTime};
 use crate::describe_quorum::{described, is_of_metadata, node, refused};
+use crate::{Errors, Handler, ThrottleTime, describe_quorum};
 
 /// The DescribeQuorum API.
 #[derive(Debug)]

@@ -9,16 +9,16 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use ottla_protocol::{ResponseError, api as wire, guard};
-use ottla_protocol::api::{PREFIX_LEN, RequestPrefix};
-use ottla_protocol::kafka_protocol::protocol::Decodable;
-use ottla_protocol::messages::{DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse};
-use ottla_node::broker::Broker;
 use ottla_metadata::group_acls::GROUPS_TAG;
-use ottla_partition::quota::Throttle;
+use ottla_node::broker::Broker;
 use ottla_node::request::response::{Reply, RequestError};
 use ottla_node::request::thread_time::ThreadTime;
 use ottla_node::request::{ConnectionContext, RequestContext, Waited, forwarded};
+use ottla_partition::quota::Throttle;
+use ottla_protocol::api::{PREFIX_LEN, RequestPrefix};
+use ottla_protocol::kafka_protocol::protocol::Decodable;
+use ottla_protocol::messages::{DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse};
+use ottla_protocol::{ResponseError, api as wire, guard};
 use ottla_security::Principal;
 
 use super::{CONTROLLER_APIS, cluster_action};

@@ -16,22 +16,25 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_config::topic_name::CLUSTER_METADATA;
+use ottla_controller::raft_log::{CommittedLog, Continuation};
+use ottla_controller::server::ControllerServer;
+use ottla_controller::voter::leadership::Leadership;
+use ottla_metadata::snapshot::SnapshotId;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicId};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::fetch_request::FetchPartition;
-use ottla_protocol::messages::{FetchRequest, FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse, fetch_response, fetch_snapshot_request, fetch_snapshot_response};
+use ottla_protocol::messages::{
+    FetchRequest, FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse, fetch_response,
+    fetch_snapshot_request, fetch_snapshot_response,
+};
+use ottla_runtime::computation::spawn;
+use ottla_telemetry::log::Repeats;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
-use ottla_node::broker::Broker;
-use ottla_runtime::computation::spawn;
-use ottla_controller::server::ControllerServer;
-use ottla_controller::raft_log::{CommittedLog, Continuation};
-use ottla_metadata::snapshot::SnapshotId;
-use ottla_config::topic_name::CLUSTER_METADATA;
-use ottla_controller::voter::leadership::Leadership;
-use ottla_node::request::RequestContext;
-use ottla_telemetry::log::Repeats;
 
 use super::any_cluster_action;
 use crate::{Errors, Handler, ThrottleTime};
@@ -78,7 +81,7 @@ impl Handler for Fetch {
         request: FetchRequest,
     ) -> FetchResponse {
         let refused = |code| FetchResponse::default().with_error_code(code);
-        let server = match of_cluster(broker, context, request.cluster_id.as_deref()) {
+        let server = match controller_for_cluster(broker, context, request.cluster_id.as_deref()) {
             Ok(server) => server,
             Err(code) => return refused(code),
         };
@@ -242,7 +245,7 @@ impl Handler for FetchSnapshot {
         request: FetchSnapshotRequest,
     ) -> FetchSnapshotResponse {
         let refused = |code| FetchSnapshotResponse::default().with_error_code(code);
-        let server = match of_cluster(broker, context, request.cluster_id.as_deref()) {
+        let server = match controller_for_cluster(broker, context, request.cluster_id.as_deref()) {
             Ok(server) => server,
             Err(code) => return refused(code),
         };
@@ -317,7 +320,7 @@ async fn piece(
 }
 
 /// The controller, if the sender may read its log and does not mean another cluster; else the error code.
-fn of_cluster<'a>(
+fn controller_for_cluster<'a>(
     broker: &'a Broker,
     context: &RequestContext<'_>,
     cluster_id: Option<&str>,

@@ -2,9 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::declared::ottla_disks::{OttlaDisksRequest, OttlaDisksResponse};
 use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::declared::ottla_disks::{OttlaDisksRequest, OttlaDisksResponse};
 
 use super::cluster_action;
 use crate::{Errors, Handler, ThrottleTime};

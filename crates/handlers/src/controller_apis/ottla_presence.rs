@@ -3,9 +3,9 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::declared::ottla_presence::{OttlaPresenceRequest, OttlaPresenceResponse};
 use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::declared::ottla_presence::{OttlaPresenceRequest, OttlaPresenceResponse};
 
 use super::any_cluster_action;
 use crate::{Errors, Handler, ThrottleTime};
@@ -29,7 +29,7 @@ impl Handler for OttlaPresence {
         request: OttlaPresenceRequest,
     ) -> OttlaPresenceResponse {
         match any_cluster_action(broker, context) {
-            Ok(server) => server.presence(request, context.connection.peer_addr),
+            Ok(server) => server.liveness(request, context.connection.peer_addr),
             Err(error_code) => OttlaPresenceResponse {
                 error_code,
                 ..Default::default()

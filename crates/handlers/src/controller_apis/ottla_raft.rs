@@ -3,11 +3,11 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_raft::{OttlaRaftRequest, OttlaRaftResponse};
 use ottla_protocol::schema::Blob;
-use ottla_node::broker::Broker;
-use ottla_node::request::RequestContext;
 
 use crate::{Errors, Handler, ThrottleTime};
 

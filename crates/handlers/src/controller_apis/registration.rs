@@ -5,10 +5,13 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse, ControllerRegistrationRequest, ControllerRegistrationResponse};
 use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::ResponseError;
+use ottla_protocol::messages::{
+    BrokerRegistrationRequest, BrokerRegistrationResponse, ControllerRegistrationRequest,
+    ControllerRegistrationResponse,
+};
 use ottla_telemetry::problem::outsider;
 use ottla_telemetry::problem::streak::Pattern;
 

@@ -1,13 +1,13 @@
 use std::sync::Arc;
 
-use ottla_protocol::messages::create_delegation_token_request::CreatableRenewers;
-use ottla_node::broker::testing::broker;
+use ottla_controller::testing::service;
 use ottla_metadata::cache::MetadataCache;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::record::{AccessControlEntryRecord, DelegationTokenRecord};
 use ottla_metadata::service::MetadataService;
-use ottla_controller::testing::service;
+use ottla_node::broker::testing::broker;
 use ottla_node::request::ConnectionContext;
+use ottla_protocol::messages::create_delegation_token_request::CreatableRenewers;
 
 use super::*;
 use crate::testing::{call_on, connection};

@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use ottla_coordinator::group::deleted_offsets::encode_by_topic;
+use ottla_node::broker::Broker;
+use ottla_partition::manager::PartitionManager;
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::messages::DeleteTopicsRequest;
-use ottla_node::broker::Broker;
-use ottla_coordinator::group::deleted_offsets::encode_by_topic;
-use ottla_partition::manager::PartitionManager;
 
 /// Releases the collected offsets when it is dropped, after the topics were deleted.
 pub(super) struct KeptOffsets<'a> {

@@ -1,7 +1,9 @@
-use ottla_protocol::messages::AlterClientQuotasRequest;
-use ottla_protocol::messages::alter_client_quotas_request::{EntityData as Part, EntryData as Alteration, OpData};
-use ottla_metadata::service::MetadataService;
 use ottla_controller::testing::service;
+use ottla_metadata::service::MetadataService;
+use ottla_protocol::messages::AlterClientQuotasRequest;
+use ottla_protocol::messages::alter_client_quotas_request::{
+    EntityData as Part, EntryData as Alteration, OpData,
+};
 
 use super::*;
 

@@ -4,9 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 use ottla_config::dynamic::ConfigSource;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsSynonym,
+};
 
 use super::Query;
 

@@ -4,10 +4,10 @@
 //! The name of each config is a partition, and its value the end of the names of the files. The client sees the topics that
 //! it may describe.
 
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use ottla_security::{Operation, Resource};
 
 /// The partitions by name.

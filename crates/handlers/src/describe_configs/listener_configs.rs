@@ -3,10 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 use ottla_config::dynamic;
 use ottla_config::dynamic::{ConfigSource, Layers};
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsSynonym,
+};
 
 use super::Query;
 

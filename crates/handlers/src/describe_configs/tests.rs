@@ -1,9 +1,11 @@
-use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use ottla_protocol::messages::{CreateTopicsRequest, IncrementalAlterConfigsRequest, TopicName};
 use ottla_config::TOPIC_KEYS;
-use ottla_node::broker::testing::broker;
 use ottla_controller::testing::service;
+use ottla_node::broker::testing::broker;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use ottla_protocol::messages::{CreateTopicsRequest, IncrementalAlterConfigsRequest, TopicName};
 
 use super::*;
 use crate::testing::call;

@@ -4,14 +4,14 @@
 
 use std::collections::BTreeMap;
 
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use serde_json::json;
-use ottla_node::broker::Broker;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
 use ottla_telemetry::log::rfc3339;
+use serde_json::json;
 
 use super::Failure;
 

@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
+use ottla_node::broker::Broker;
+use ottla_partition::fetch_session::{
+    Access, Answer, CachedPartitions, FINAL_EPOCH, FetchSession, INITIAL_EPOCH, KnownOffsets,
+    NO_SESSION, TOPIC_IDS_FROM, can_keep,
+};
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::FetchPartition;
-use ottla_node::broker::Broker;
-use ottla_partition::fetch_session::{Access, Answer, CachedPartitions, FINAL_EPOCH, FetchSession, INITIAL_EPOCH, KnownOffsets, NO_SESSION, TOPIC_IDS_FROM, can_keep};
 
 use super::Fetch;
 use super::read::{AskedTopic, PartitionRead};

@@ -1,17 +1,17 @@
 //! The result of a fetch: the response, and the file ranges to insert between its pieces.
 
-use ottla_protocol::{ResponseError, fetch_frame};
+use ottla_node::broker::Broker;
+use ottla_node::client_usage::handles::Direction;
+use ottla_node::request::RequestContext;
+use ottla_node::request::response::Part;
+use ottla_partition::delayed_fetch::FetchedRecords;
 use ottla_protocol::api::EncodeError;
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::messages::FetchResponse;
 use ottla_protocol::messages::fetch_request::FetchTopic;
 use ottla_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+use ottla_protocol::{ResponseError, fetch_frame};
 use ottla_storage::read::FileRange;
-use ottla_node::broker::Broker;
-use ottla_node::client_usage::handles::Direction;
-use ottla_partition::delayed_fetch::FetchedRecords;
-use ottla_node::request::RequestContext;
-use ottla_node::request::response::Part;
 
 use super::fetch_context::SessionUpdate;
 use super::read::{AskedTopic, PartitionRead, Read, RequestedPartitions};

@@ -1,11 +1,11 @@
 //! Whether a consumer or a follower fetches, and the permissions that it needs.
 
+use ottla_node::broker::Broker;
+use ottla_partition::Partition;
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::FetchPartition;
-use ottla_node::broker::Broker;
-use ottla_partition::Partition;
 use ottla_security::{Operation, Resource, ResourceType};
 
 use super::Fetch;
@@ -33,7 +33,7 @@ pub(super) struct Follower {
 }
 
 impl Fetcher {
-    pub(super) fn of(version: i16, request: &FetchRequest) -> Self {
+    pub(super) fn from_request(version: i16, request: &FetchRequest) -> Self {
         let (replica, epoch) = match version {
             REPLICA_STATE_FROM.. => {
                 let state = &request.replica_state;

@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
+use ottla_partition::Partition;
+use ottla_partition::delayed_fetch::FetchedRecords;
+use ottla_partition::follower_fetch::FollowerQuery;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::messages::fetch_request::FetchPartition;
 use ottla_protocol::replica_fields::FollowerProgress;
-use ottla_partition::Partition;
-use ottla_partition::delayed_fetch::FetchedRecords;
-use ottla_partition::follower_fetch::FollowerQuery;
 
 use super::fetcher::Follower;
 use super::partition_status::PartitionStatus;

@@ -12,12 +12,12 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
+use ottla_partition::delayed_fetch::FetchParams;
+use ottla_partition::{Isolation, Partition};
 use ottla_protocol::ids::Offset;
 use ottla_protocol::messages::fetch_request::FetchPartition;
 use ottla_storage::read::FileRange;
 use tokio::sync::Semaphore;
-use ottla_partition::delayed_fetch::FetchParams;
-use ottla_partition::{Isolation, Partition};
 
 /// Lookups that one fetch makes at a time.
 const CONCURRENCY: u32 = 8;
@@ -152,12 +152,12 @@ mod tests {
     use ottla_storage::{Disposition, Fs, LogConfig, LogDir, LogManager};
 
     use super::*;
-    use ottla_runtime::clock::SystemClock;
     use ottla_config::{BrokerConfig, TopicConfig};
     use ottla_partition::disk_space::DiskSpace;
     use ottla_partition::flusher::Flusher;
     use ottla_partition::testing::batch;
     use ottla_partition::topic_rules::TopicRules;
+    use ottla_runtime::clock::SystemClock;
 
     const NOW: Timestamp = Timestamp(0);
 

@@ -1,11 +1,11 @@
 //! How many bytes a fetch returns: the least of the request's `max_bytes`, `fetch.max.bytes` and the client's quota.
 //! `read_partition` applies the limit of each partition, and returns a first batch that is larger than the limits.
 
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
+use ottla_partition::quota::QuotaKind;
 use ottla_protocol::api::EncodeError;
 use ottla_protocol::fetch_frame;
-use ottla_node::broker::Broker;
-use ottla_partition::quota::QuotaKind;
-use ottla_node::request::RequestContext;
 
 use super::fetched::Fetched;
 
@@ -14,19 +14,15 @@ const FLEXIBLE_FROM: i16 = 12;
 
 /// The most record bytes that a response to a client may have if it wants `max_bytes`, except for a single larger batch
 /// (KIP-74).
-pub(crate) fn of_response(
-    broker: &Broker,
-    context: &RequestContext<'_>,
-    max_bytes: i32,
-) -> u32 {
-    of_follower(
+pub(crate) fn response_limit(broker: &Broker, context: &RequestContext<'_>, max_bytes: i32) -> u32 {
+    follower_limit(
         broker,
         max_bytes.min(max_bytes_within_quota(broker, context)),
     )
 }
 
-/// As [`of_response`], for a broker, which has no client quota.
-pub(super) fn of_follower(broker: &Broker, max_bytes: i32) -> u32 {
+/// As [`response_limit`], for a broker, which has no client quota.
+pub(super) fn follower_limit(broker: &Broker, max_bytes: i32) -> u32 {
     let max_bytes = max_bytes.min(broker.config().network.fetch_max_bytes);
     u32::try_from(max_bytes).unwrap_or(0)
 }

@@ -6,11 +6,11 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use ottla_protocol::messages::fetch_request::FetchPartition;
-use ottla_runtime::computation::relay;
 use ottla_partition::delayed_fetch::Tally;
 use ottla_partition::fetch_session::FetchSession;
 use ottla_partition::waiters::Wakeup;
+use ottla_protocol::messages::fetch_request::FetchPartition;
+use ottla_runtime::computation::relay;
 
 use super::Fetch;
 use super::fetcher::Fetcher;
@@ -26,7 +26,7 @@ pub(super) enum Changes<'a> {
 
 impl<'a> Changes<'a> {
     /// `wakeup` is a result of [`RequestedPartitions::watch`].
-    pub(super) fn of_request(asked: &'a RequestedPartitions, wakeup: &Arc<Wakeup>) -> Self {
+    pub(super) fn for_request(asked: &'a RequestedPartitions, wakeup: &Arc<Wakeup>) -> Self {
         Self::Request(entries(asked), Arc::clone(wakeup))
     }
 }
@@ -106,7 +106,7 @@ impl Tally for ByteTally<'_> {
 impl Sum<'_> {
     /// Read these partitions. Returns whether the fetch may be answered now.
     async fn update(&mut self, changed: Vec<(u32, (&AskedTopic, &FetchPartition))>) -> bool {
-        if changed.len() > relay::MAX_GUEST_PARTITIONS {
+        if changed.len() > relay::MAX_INLINE_PARTITIONS {
             relay::return_to_runtime().await;
         }
         let fetch = self.fetch;

@@ -3,10 +3,10 @@
 //! The response's `PartitionData` is much larger and has maps to drop, so one is only made for a partition
 //! that gets into the response.
 
+use ottla_partition::PartitionOffsets;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId};
 use ottla_protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
-use ottla_partition::PartitionOffsets;
 
 /// The fields of a partition in the response.
 pub(super) struct PartitionStatus {

@@ -5,15 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::poll_immediate;
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use ottla_protocol::replica_fields::FollowerProgress;
-use ottla_storage::error::ReadError;
 use ottla_node::client_usage::note::Note;
 use ottla_node::client_usage::{advice, handles};
-use ottla_runtime::computation::relay;
-use ottla_partition::{error_code, Partition};
 use ottla_node::faults;
 use ottla_partition::consumer_positions::FetchOutcome;
 use ottla_partition::delayed_fetch::{FetchParams, FetchedRecords, Found};
@@ -21,6 +14,13 @@ use ottla_partition::delivery_delay::Visible;
 use ottla_partition::fetch_session::{Marked, MarkedPartitions, MarkedTopic, TOPIC_IDS_FROM};
 use ottla_partition::topic::Topic;
 use ottla_partition::waiters::Wakeup;
+use ottla_partition::{Partition, error_code};
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::replica_fields::FollowerProgress;
+use ottla_runtime::computation::relay;
+use ottla_storage::error::ReadError;
 
 use super::Fetch;
 use super::fetcher::Fetcher;
@@ -268,7 +268,7 @@ impl Fetch<'_> {
     pub(super) async fn read(&self, asked: &RequestedPartitions) -> Read {
         let sizes = (asked.topics.iter()).map(|topic| topic.wanted.partitions.len());
         let count = sizes.sum();
-        if count > relay::MAX_GUEST_PARTITIONS {
+        if count > relay::MAX_INLINE_PARTITIONS {
             relay::return_to_runtime().await;
         }
         let mut read = Read {
@@ -392,7 +392,7 @@ impl Fetch<'_> {
         let limit = room.min(u32::try_from(wanted.partition_max_bytes).unwrap_or(0));
         if let Fetcher::Follower(follower) = self.fetcher {
             let query = follower.query(wanted, limit, is_response_empty);
-            let progress = FollowerProgress::of(wanted);
+            let progress = FollowerProgress::from_partition(wanted);
             let read = PartitionRead::for_follower(partition, wanted.partition, query, progress);
             return match read.await {
                 // A follower of Apache Kafka takes its new log start offset from this answer.
@@ -457,7 +457,7 @@ impl Fetch<'_> {
     ) -> Result<PartitionRead, ResponseError> {
         let fetched = partition.fetch_remote(params).await;
         let (mut records, retry) = fetched
-            .map_err(|error| explain_read(partition, error_code::of_read(&error), &error))?;
+            .map_err(|error| explain_read(partition, error_code::for_read_error(&error), &error))?;
         status.aborted = records.aborted.take();
         let due = |retry: Duration| Timestamp(self.broker.now().0 + retry.as_millis() as i64 + 1);
         Ok(PartitionRead {
@@ -525,7 +525,8 @@ fn diverging_epoch(
 #[cold]
 fn explain_read(partition: &Partition, code: ResponseError, error: &ReadError) -> ResponseError {
     let id = &partition.id;
-    let note = Note::new(code, format_args!("in {id}, {error}")).advising(advice::of_read(error));
+    let note =
+        Note::new(code, format_args!("in {id}, {error}")).advising(advice::read_advice(error));
     handles::explain(note.on(id.topic.as_str(), Some(id.partition.0)));
     code
 }

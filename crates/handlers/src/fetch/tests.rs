@@ -1,22 +1,24 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use ottla_controller::testing::service;
+use ottla_metadata::delta::MetadataDelta;
+use ottla_metadata::image::MetadataImage;
+use ottla_metadata::metadata_publisher::MetadataPublisher;
+use ottla_metadata::record::{
+    MetadataRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
+};
+use ottla_node::broker::testing::{NOW, broker_with};
+use ottla_partition::Partition;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, Offset, PartitionIndex};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::TopicName;
 use ottla_protocol::messages::fetch_request::{FetchPartition, ForgottenTopic};
 use ottla_protocol::record::{BatchBuilder, ValidBatch};
+use ottla_runtime::clock::{Clock, ManualClock};
 use ottla_storage::append::AppendOrigin;
 use uuid::Uuid;
-use ottla_runtime::clock::{Clock, ManualClock};
-use ottla_node::broker::testing::{NOW, broker_with};
-use ottla_metadata::delta::MetadataDelta;
-use ottla_metadata::image::MetadataImage;
-use ottla_metadata::metadata_publisher::MetadataPublisher;
-use ottla_metadata::record::{MetadataRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
-use ottla_controller::testing::service;
-use ottla_partition::Partition;
 
 use super::*;
 use crate::testing::{connection, context};

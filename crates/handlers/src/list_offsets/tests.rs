@@ -1,16 +1,16 @@
 use std::future::poll_fn;
 use std::pin::pin;
 
+use ottla_controller::testing::service;
+use ottla_metadata::delta::MetadataDelta;
+use ottla_metadata::metadata_publisher::MetadataPublisher;
+use ottla_metadata::record::{PartitionRecord, TopicRecord};
+use ottla_node::broker::testing::{NOW, broker};
 use ottla_protocol::ids::{BrokerId, TopicId};
 use ottla_protocol::messages::TopicName;
 use ottla_protocol::messages::list_offsets_request::ListOffsetsTopic;
 use ottla_protocol::record::BatchBuilder;
 use uuid::Uuid;
-use ottla_node::broker::testing::{NOW, broker};
-use ottla_metadata::delta::MetadataDelta;
-use ottla_metadata::metadata_publisher::MetadataPublisher;
-use ottla_metadata::record::{PartitionRecord, TopicRecord};
-use ottla_controller::testing::service;
 
 use super::*;
 use crate::testing::call;

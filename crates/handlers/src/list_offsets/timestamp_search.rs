@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
+use ottla_partition::{Partition, error_code};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
-use ottla_storage::read::TimestampMatch;
 use ottla_runtime::computation::spawn;
-use ottla_partition::{error_code, Partition};
+use ottla_storage::read::TimestampMatch;
 use ottla_telemetry::log::Repeats;
 
 use super::{Found, MAX_TIMESTAMP};
@@ -56,7 +56,7 @@ impl TimestampSearch {
                 ottla_runtime::warn!(partition = %partition.id, timestamp = self.timestamp, %error, suppressed, "offset lookup failed");
             }
             partition.report_damage(reader.log_start_offset(), &error);
-            error_code::of_read(&error)
+            error_code::for_read_error(&error)
         })?;
         self.answer(found)
     }

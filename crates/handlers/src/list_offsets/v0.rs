@@ -5,17 +5,19 @@
 //! the end of the log, followed by all segments; -2 returns the earliest offset only; a timestamp starts at the last
 //! segment whose file was not modified after it. Offsets beyond the high watermark are not returned.
 
+use ottla_metadata::response_budget::ResponseBudget;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
+use ottla_partition::topic::Topic;
+use ottla_partition::{Partition, error_code};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
-use ottla_protocol::list_offsets_v0::{ListOffsetsRequestV0, ListOffsetsResponseV0, PartitionResponse, Query, TopicResponse};
-use ottla_storage::error::ReadError;
-use ottla_node::broker::Broker;
+use ottla_protocol::list_offsets_v0::{
+    ListOffsetsRequestV0, ListOffsetsResponseV0, PartitionResponse, Query, TopicResponse,
+};
 use ottla_runtime::computation::spawn;
-use ottla_partition::{error_code, Partition};
-use ottla_partition::topic::Topic;
-use ottla_node::request::RequestContext;
-use ottla_metadata::response_budget::ResponseBudget;
 use ottla_security::{Operation, Resource};
+use ottla_storage::error::ReadError;
 
 use super::{API, DEBUGGING_REPLICA_ID, EARLIEST, LATEST};
 use crate::outcomes::{About, NO_MESSAGE, Outcomes, by_name};
@@ -62,7 +64,7 @@ pub(super) async fn respond(
     }
     // The response has no field for the throttle time, but the quota applies.
     context.throttle_time_ms(broker.quotas());
-    let mut errors = Outcomes::of(broker, context, (API.key, API.name), About::default());
+    let mut errors = Outcomes::for_request(broker, context, (API.key, API.name), About::default());
     for topic in &topics {
         for it in &topic.partitions {
             errors.partition(
@@ -99,7 +101,7 @@ async fn find(
         LATEST | EARLIEST => partition.reader().segment_starts(None),
         _ => segment_starts_at(partition, at).await,
     };
-    let mut offsets = starts.map_err(|error| error_code::of_read(&error))?;
+    let mut offsets = starts.map_err(|error| error_code::for_read_error(&error))?;
     let (start, end) = (
         partition.offsets().log_start,
         partition.reader().log_end_offset(),
@@ -119,7 +121,7 @@ async fn find(
     }
     let visible = partition.visible(broker.clock().as_ref()).await;
     partition.check_leader_since(epoch)?;
-    let visible = visible.map_err(|error| error_code::of_read(&error))?;
+    let visible = visible.map_err(|error| error_code::for_read_error(&error))?;
     Ok(up_to(visible.offsets.high_watermark, offsets))
 }
 

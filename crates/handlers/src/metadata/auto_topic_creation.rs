@@ -3,6 +3,12 @@
 use std::cell::LazyCell;
 use std::time::Duration;
 
+use ottla_config::topic_name;
+use ottla_metadata::service::MetadataService;
+use ottla_metadata::{schema_topic, tier_metadata};
+use ottla_node::client_usage::handles;
+use ottla_node::client_usage::note::Note;
+use ottla_node::client_usage::refusal::Cause;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
@@ -10,12 +16,6 @@ use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{CreateTopicsRequest, TopicName};
 use tokio::time::timeout;
 use uuid::Uuid;
-use ottla_node::client_usage::handles;
-use ottla_node::client_usage::note::Note;
-use ottla_node::client_usage::refusal::Cause;
-use ottla_metadata::{schema_topic, tier_metadata};
-use ottla_metadata::service::MetadataService;
-use ottla_config::topic_name;
 
 use crate::mutation_quota::QuotaLimitedController;
 

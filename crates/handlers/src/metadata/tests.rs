@@ -1,9 +1,11 @@
+use ottla_controller::testing::service;
+use ottla_metadata::record::{
+    BrokerEndpoint, MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+};
+use ottla_node::broker::testing::{broker, fixed};
+use ottla_node::request::ConnectionContext;
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use ottla_node::broker::testing::{broker, fixed};
-use ottla_metadata::record::{BrokerEndpoint, MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord};
-use ottla_controller::testing::service;
-use ottla_node::request::ConnectionContext;
 use ottla_telemetry::BrokerState;
 
 use super::*;

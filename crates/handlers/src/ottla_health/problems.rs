@@ -5,15 +5,15 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use ottla_config::topic_name::is_internal;
+use ottla_node::broker::Broker;
+use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_diagnosis::{OttlaDiagnosisRequest, OttlaDiagnosisResponse};
 use ottla_protocol::declared::ottla_problems::{AbsentBroker, NodeRelease};
-use ottla_node::broker::Broker;
 use ottla_runtime::computation::run_long;
-use ottla_storage::lock::lock;
-use ottla_config::topic_name::is_internal;
-use ottla_node::request::RequestContext;
 use ottla_security::{Operation, Resource};
+use ottla_storage::lock::lock;
 use ottla_telemetry::problem::audience::Audience;
 use ottla_telemetry::problem::{Purpose, wire};
 use ottla_telemetry::version::VERSION;

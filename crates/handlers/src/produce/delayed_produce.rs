@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::ProduceResponse;
-use ottla_protocol::{ResponseError, produce_response};
 use ottla_node::broker::reply_handles::ReplyHandles;
 use ottla_node::client_usage::note::Note;
 use ottla_node::client_usage::refusal::Cause;
-use ottla_partition::flushed_offset::CommitWait;
-use ottla_partition::pending_commits::PendingCommits;
 use ottla_node::request::ConnectionContext;
 use ottla_node::request::response::{DeferredReply, RequestError};
+use ottla_partition::flushed_offset::CommitWait;
+use ottla_partition::pending_commits::PendingCommits;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::ProduceResponse;
+use ottla_protocol::{ResponseError, produce_response};
 
 use super::{API, list_errors, name_leaders, refuse};
 use crate::current_leader::CurrentLeaders;

@@ -1,13 +1,15 @@
 //! Why a batch of a Produce request was not appended, and what its producer is told.
 
+use ottla_node::broker::first_batches::Overtaking;
+use ottla_partition::{Partition, error_code};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{Offset, Sequence, Timestamp};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::produce_response::{BatchIndexAndErrorMessage, PartitionProduceResponse};
+use ottla_protocol::messages::produce_response::{
+    BatchIndexAndErrorMessage, PartitionProduceResponse,
+};
 use ottla_protocol::record::{BatchHeader, InvalidBatch};
 use ottla_storage::error::AppendError;
-use ottla_node::broker::first_batches::Overtaking;
-use ottla_partition::{error_code, Partition};
 use ottla_telemetry::topic::RejectedBatch;
 
 /// Why a partition's batch was not appended.
@@ -82,7 +84,7 @@ impl Failure {
         }
     }
 
-    pub(super) fn of_batch(invalid: &InvalidBatch, partition: &Partition) -> Self {
+    pub(super) fn from_invalid_batch(invalid: &InvalidBatch, partition: &Partition) -> Self {
         let reason = match invalid {
             InvalidBatch::Timestamps(errors) if let Some((_, first)) = errors.first() => {
                 format!("{invalid}: {first}")
@@ -100,7 +102,7 @@ impl Failure {
         }
     }
 
-    pub(super) fn of_overtaking(
+    pub(super) fn from_overtaking(
         overtaking: Overtaking,
         batch: &BatchHeader,
         partition: &Partition,
@@ -113,7 +115,7 @@ impl Failure {
                     found: batch.base_sequence(),
                     last: Sequence::NONE,
                 };
-                Self::of_append(&error, partition)
+                Self::from_append_error(&error, partition)
             }
         }
     }
@@ -142,14 +144,14 @@ impl Failure {
     }
 
     /// Apache Kafka returns a message only for malformed batches, so there is none here.
-    pub(super) fn of_append(error: &AppendError, partition: &Partition) -> Self {
+    pub(super) fn from_append_error(error: &AppendError, partition: &Partition) -> Self {
         Self {
             reason: error.to_string(),
             refusal: matches!(error, AppendError::OutOfOrderSequence { .. })
                 .then_some((RejectedBatch::OffsetOrSequence, 1)),
             no_space: matches!(error, AppendError::NoSpace(_)),
             log_start_offset: Some(partition.offsets().log_start),
-            ..error_code::of_append(error).into()
+            ..error_code::for_append_error(error).into()
         }
     }
 }

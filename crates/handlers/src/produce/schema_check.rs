@@ -6,16 +6,16 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::record::{BatchRules, Record, ValidBatch};
-use ottla_schema::{State, wire};
-use ottla_schema::wire::SchemaId;
-use tokio::time::timeout;
-use ottla_node::broker::Broker;
-use ottla_node::broker::known_schemas::KnownSchemas;
 use ottla_client::schema_decoder::Side;
 use ottla_config::schema_validation::SchemaValidation;
+use ottla_node::broker::Broker;
+use ottla_node::broker::known_schemas::KnownSchemas;
+use ottla_protocol::ResponseError;
+use ottla_protocol::record::{BatchRules, Record, ValidBatch};
+use ottla_schema::wire::SchemaId;
+use ottla_schema::{State, wire};
 use ottla_telemetry::topic::RejectedBatch;
+use tokio::time::timeout;
 
 use super::failure::Failure;
 
@@ -34,7 +34,7 @@ pub(super) struct Schemas<'a> {
 }
 
 impl<'a> Schemas<'a> {
-    pub(super) fn of(broker: &'a Broker) -> Self {
+    pub(super) fn for_broker(broker: &'a Broker) -> Self {
         Self {
             registry: broker.parts().schemas.get().map(|it| &**it),
             current: OnceLock::new(),
@@ -96,7 +96,7 @@ impl SchemaCheck<'_> {
     fn fault(&mut self, record: &Record<'_>) -> Option<Fault> {
         for side in Side::BOTH {
             // Null has no schema.
-            let Some((strategy, bytes)) = self.validation[side as usize].zip(side.of(record))
+            let Some((strategy, bytes)) = self.validation[side as usize].zip(side.bytes_in(record))
             else {
                 continue;
             };

@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_coordinator::transaction::message::Producer;
+use ottla_coordinator::transaction::verification::{AddPartition, TransactionGuard};
+use ottla_node::broker::Broker;
+use ottla_partition::Partition;
+use ottla_partition::topic::Topic;
+use ottla_partition::verification::VerificationGuard;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{PartitionIndex, Sequence};
 use ottla_protocol::messages::produce_request::TopicProduceData;
 use ottla_protocol::record::{BatchHeader, validate};
-use ottla_node::broker::Broker;
-use ottla_coordinator::transaction::message::Producer;
-use ottla_coordinator::transaction::verification::{AddPartition, TransactionGuard};
-use ottla_partition::Partition;
-use ottla_partition::topic::Topic;
-use ottla_partition::verification::VerificationGuard;
 
 use crate::transaction_request::begin_writes;
 

@@ -1,13 +1,13 @@
 //! The first step of an append: whether a batch is well-formed, and allowed by its request, its transaction and its topic.
 
 use bytes::Bytes;
+use ottla_config::dynamic::topic_config;
+use ottla_partition::Partition;
+use ottla_partition::verification::VerificationGuard;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_restore::RESTORING_CLIENT_ID;
 use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_protocol::record::{BatchHeader, ValidBatch, Validation};
-use ottla_config::dynamic::topic_config;
-use ottla_partition::Partition;
-use ottla_partition::verification::VerificationGuard;
 use ottla_security::{Operation, Resource};
 
 use super::{ACKS_ALL, Failure, Position, Schemas, TopicProduce};
@@ -73,11 +73,11 @@ impl TopicProduce<'_> {
         if let Err(invalid) = &checked
             && invalid.is_of_frame()
         {
-            return Err(Failure::of_batch(invalid, partition));
+            return Err(Failure::from_invalid_batch(invalid, partition));
         }
         let guard = self.check_transaction(partition, header, position)?;
         self.check_request()?;
-        let batch = checked.map_err(|invalid| Failure::of_batch(&invalid, partition))?;
+        let batch = checked.map_err(|invalid| Failure::from_invalid_batch(&invalid, partition))?;
         if let Some(check) = schema_check {
             check.verdict(&batch, &rules).map_err(|failure| *failure)?;
         }

@@ -3,19 +3,21 @@
 //! exists.
 
 use bytes::BytesMut;
-use ottla_protocol::{ResponseError as E, ids};
-use ottla_protocol::declared::{share_acknowledge, share_fetch, streams_group_describe, streams_group_heartbeat};
+use ottla_metadata::image::MetadataImage;
+use ottla_metadata::record::*;
+use ottla_node::broker::testing::{NOW, broker, fixed};
+use ottla_node::request::response::Part;
+use ottla_protocol::declared::{
+    share_acknowledge, share_fetch, streams_group_describe, streams_group_heartbeat,
+};
 use ottla_protocol::ids::{BrokerId, PartitionIndex, ProducerEpoch, Sequence, TopicId};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::record::BatchBuilder;
-use uuid::Uuid;
-use ottla_node::broker::testing::{NOW, broker, fixed};
-use ottla_metadata::image::MetadataImage;
-use ottla_metadata::record::*;
-use ottla_node::request::response::Part;
-use ottla_security::{Operation, Principal, Resource};
+use ottla_protocol::{ResponseError as E, ids};
 use ottla_security::Operation::*;
 use ottla_security::Resource::{Cluster, Group, Topic};
+use ottla_security::{Operation, Principal, Resource};
+use uuid::Uuid;
 
 use super::*;
 use crate::testing::{connection, context};

@@ -1,4 +1,4 @@
-//! No API bypasses `handlers/outcomes.rs`, and what passes there reaches the list of problems.
+//! No API bypasses `outcomes.rs`, and what passes there reaches the list of problems.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -6,6 +6,13 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use ottla_diagnosis::failing_clients::find_failing_clients;
+use ottla_metadata::image::MetadataImage;
+use ottla_metadata::record::{PartitionRecord, TopicRecord};
+use ottla_node::broker::testing::{NOW, broker_with, fixed};
+use ottla_node::client_usage::handles;
+use ottla_node::client_usage::note::Note;
+use ottla_node::client_usage::refusal::Refusal;
+use ottla_partition::quota::QuotaKind;
 use ottla_protocol::ResponseError as E;
 use ottla_protocol::api::encode_request;
 use ottla_protocol::declared::ottla_diagnosis::OttlaDiagnosisResponse;
@@ -13,14 +20,7 @@ use ottla_protocol::declared::streams_group_heartbeat::{Status, StreamsGroupHear
 use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
 use ottla_protocol::kafka_protocol::protocol::Encodable;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use ottla_node::client_usage::handles;
-use ottla_node::client_usage::note::Note;
-use ottla_node::client_usage::refusal::Refusal;
 use ottla_runtime::clock::ManualClock;
-use ottla_node::broker::testing::{NOW, broker_with, fixed};
-use ottla_metadata::image::MetadataImage;
-use ottla_metadata::record::{PartitionRecord, TopicRecord};
-use ottla_partition::quota::QuotaKind;
 use ottla_security::{Operation, Resource};
 use ottla_telemetry::problem::{Problem, Problems, Purpose, Severity};
 
@@ -71,7 +71,8 @@ async fn every_api_lists_every_error_code_of_its_response() {
         let context = context(&connection, api.name);
         let mut versions = 0;
         for (version, bytes) in full_responses(api) {
-            let mut errors = Outcomes::of(&broker, &context, (api.key, api.name), About::default());
+            let mut errors =
+                Outcomes::for_request(&broker, &context, (api.key, api.name), About::default());
             let Some(response) = (api.list_errors)(version, bytes, &mut errors) else {
                 continue;
             };
@@ -96,7 +97,7 @@ async fn is_observed(broker: &Broker, api: &Api, version: i16, body: Bytes) -> O
     let connection = connection("PLAINTEXT", "192.0.2.1:9092");
     let context = context(&connection, api.name);
     let request = pin!(async {
-        handles::explain(Note::of_denial(Operation::Read, Resource::Cluster, false));
+        handles::explain(Note::for_denial(Operation::Read, Resource::Cluster, false));
         let reply = (api.run)(broker, &context, version, body).await;
         let is_valid = !matches!(reply, Err(RequestError::Undecodable(_)));
         is_valid.then(|| handles::take_notes().is_empty())
@@ -260,7 +261,7 @@ async fn writes_that_take_many_seconds_are_a_warning_although_they_are_far_apart
     for _ in 0..3 {
         assert_eq!(problems(&broker), [""; 0]);
         clock.advance(wait);
-        let refusal = Refusal::of_slow_response("Produce", "t", Duration::ZERO, wait);
+        let refusal = Refusal::for_slow_response("Produce", "t", Duration::ZERO, wait);
         broker.usage.add_to_streak(&client, &refusal);
     }
     let problem = report(&broker).pop().unwrap();
@@ -345,7 +346,11 @@ async fn a_new_leader_is_not_blamed_for_its_earlier_redirects() {
         fetch(&broker, "stale", 1, 0).await;
     }
     let mut found = Problems::new(Purpose::Report, NOW, broker.clock().monotonic());
-    find_failing_clients(&broker, &image_with_topic([(0, 1, 1), (1, 1, 1)]), &mut found);
+    find_failing_clients(
+        &broker,
+        &image_with_topic([(0, 1, 1), (1, 1, 1)]),
+        &mut found,
+    );
     let problem = found.into_list().pop().unwrap();
     assert_eq!(problem.kind.name(), "requests_refused");
     assert!(problem.detail.contains("only since the last attempt"));
@@ -444,7 +449,7 @@ async fn a_streams_topology_is_reported_while_its_topics_are_missing() {
         let mut bytes = BytesMut::new();
         response.encode(&mut bytes, 0).unwrap();
         let about = About::group(group);
-        let mut errors = Outcomes::of(&broker, &context, (api.key, api.name), about);
+        let mut errors = Outcomes::for_request(&broker, &context, (api.key, api.name), about);
         (api.list_errors)(0, bytes.freeze(), &mut errors).unwrap();
     };
     for _ in 0..5 {

@@ -22,7 +22,7 @@ pub(super) struct AgentToken {
 
 impl AgentToken {
     /// `None` unless the keys come from an agent, and its token from the environment.
-    pub(super) fn of(
+    pub(super) fn from_credentials(
         credentials: &Credentials,
         options: &AwsOptions,
     ) -> Result<Option<Self>, String> {

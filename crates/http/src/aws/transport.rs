@@ -63,7 +63,7 @@ impl Transport {
         Ok(Self {
             client,
             timeout,
-            agent_token: AgentToken::of(credentials, options)?,
+            agent_token: AgentToken::from_credentials(credentials, options)?,
             contacts: options.is_for_command.then(Arc::default),
         })
     }

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::ids::{BrokerId, PartitionIndex};
-use ottla_text::first_of;
 use ottla_telemetry::events::words::{counted, listed, quoted};
 use ottla_telemetry::events::{Action, NewEvent};
+use ottla_text::first_of;
 
 use super::Decided;
 use crate::image::{BrokerRegistration, LeaderRecoveryState, PartitionRegistration};

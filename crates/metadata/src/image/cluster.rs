@@ -8,7 +8,12 @@ use uuid::Uuid;
 
 use super::ReplayError;
 use crate::features::FORMER_VOTER_FEATURE;
-use crate::record::{BrokerEndpoint, BrokerRegistrationChangeRecord, DIRECTORY_LOST, DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED, FenceBrokerRecord, MetadataRecord, RegisterBrokerRecord, RegisterControllerRecord, UnfenceBrokerRecord, UnregisterBrokerRecord, UnregisterControllerRecord};
+use crate::record::{
+    BrokerEndpoint, BrokerRegistrationChangeRecord, DIRECTORY_LOST, DIRECTORY_MIGRATING,
+    DIRECTORY_UNASSIGNED, FenceBrokerRecord, MetadataRecord, RegisterBrokerRecord,
+    RegisterControllerRecord, UnfenceBrokerRecord, UnregisterBrokerRecord,
+    UnregisterControllerRecord,
+};
 
 /// The registration of a broker with all later changes applied.
 ///
@@ -105,10 +110,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    pub fn unfence_broker(
-        &mut self,
-        record: &UnfenceBrokerRecord,
-    ) -> Result<(), ReplayError> {
+    pub fn unfence_broker(&mut self, record: &UnfenceBrokerRecord) -> Result<(), ReplayError> {
         self.registered(record.id, record.epoch)?.fenced = false;
         Ok(())
     }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
-use ottla_protocol::ids::BrokerId;
-use rpds::RedBlackTreeMapSync;
 use ottla_config::BrokerConfig;
 use ottla_config::dynamic::{Layers, Overrides};
+use ottla_protocol::ids::BrokerId;
+use rpds::RedBlackTreeMapSync;
 
 use crate::record::{ConfigRecord, MetadataRecord};
 

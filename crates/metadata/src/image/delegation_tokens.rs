@@ -9,12 +9,14 @@ use std::sync::{Arc, OnceLock};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
+use ottla_config::Password;
 use ottla_protocol::ids::Timestamp;
 use rpds::RedBlackTreeMapSync;
 use sha2::Sha512;
-use ottla_config::Password;
 
-use crate::record::{DelegationTokenRecord, MetadataRecord, RemoveDelegationTokenRecord, UserScramCredentialRecord};
+use crate::record::{
+    DelegationTokenRecord, MetadataRecord, RemoveDelegationTokenRecord, UserScramCredentialRecord,
+};
 
 /// Number of SCRAM mechanisms.
 const MECHANISMS: usize = 2;

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::record::{FeatureLevelRecord, METADATA_VERSION_FEATURE, MetadataRecord, MetadataVersion, ZkMigrationStateRecord};
+use crate::record::{
+    FeatureLevelRecord, METADATA_VERSION_FEATURE, MetadataRecord, MetadataVersion,
+    ZkMigrationStateRecord,
+};
 
 /// `ZkMigrationState.NONE`.
 const NEVER_MIGRATED: i8 = 0;

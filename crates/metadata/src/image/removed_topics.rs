@@ -54,7 +54,7 @@ impl RemovedTopics {
     }
 
     /// The ids of all topics, also of those that have been brought back from the trash.
-    pub fn of_any_kind(&self) -> impl Iterator<Item = TopicId> {
+    pub fn all_ids(&self) -> impl Iterator<Item = TopicId> {
         self.all.iter().copied()
     }
 

@@ -4,10 +4,10 @@
 //! it has none of the records. And a change of `min.insync.replicas` clears the ELR and the last known leader even if a
 //! partition has no leader, so that only an unclean election brings it back.
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{BrokerId, PartitionIndex};
 use ottla_config::BrokerConfig;
 use ottla_config::dynamic::topic_config;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{BrokerId, PartitionIndex};
 
 use super::{MetadataImage, PartitionRegistration};
 use crate::api_error::ApiError;
@@ -135,7 +135,10 @@ mod tests {
 
     use super::*;
     use crate::image::ConfigResourceType;
-    use crate::record::{BrokerFeature, ConfigRecord, ControllerFeature, FeatureLevelRecord, MetadataRecord, PartitionRecord, RegisterBrokerRecord, RegisterControllerRecord, TopicRecord};
+    use crate::record::{
+        BrokerFeature, ConfigRecord, ControllerFeature, FeatureLevelRecord, MetadataRecord,
+        PartitionRecord, RegisterBrokerRecord, RegisterControllerRecord, TopicRecord,
+    };
 
     const ID: TopicId = TopicId(Uuid::from_u128(100));
 

@@ -9,7 +9,11 @@ use uuid::Uuid;
 
 use super::ReplayError;
 use super::removed_topics::RemovedTopics;
-use crate::record::{ClearElrRecord, DIRECTORY_LOST, DIRECTORY_MIGRATING, MetadataRecord, NO_LEADER, NO_LEADER_CHANGE, NO_RECOVERY_STATE_CHANGE, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
+use crate::record::{
+    ClearElrRecord, DIRECTORY_LOST, DIRECTORY_MIGRATING, MetadataRecord, NO_LEADER,
+    NO_LEADER_CHANGE, NO_RECOVERY_STATE_CHANGE, PartitionChangeRecord, PartitionRecord,
+    RemoveTopicRecord, TopicRecord,
+};
 
 /// Whether a partition still has to recover from an unclean leader election (`LeaderRecoveryState`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -153,10 +157,7 @@ impl PartitionRegistration {
 
     /// Apply a change. Every change bumps the partition epoch, and one with a leader, even the current one, also bumps
     /// the leader epoch (`PartitionRegistration.merge`).
-    pub fn merge(
-        &self,
-        change: &PartitionChangeRecord,
-    ) -> Result<Self, ReplayError> {
+    pub fn merge(&self, change: &PartitionChangeRecord) -> Result<Self, ReplayError> {
         let or_same =
             |new: &Option<Vec<BrokerId>>, old: &Vec<BrokerId>| new.as_ref().unwrap_or(old).clone();
         let replicas = or_same(&change.replicas, &self.replicas);

@@ -109,10 +109,7 @@ impl MetadataRecord {
     ///
     /// Kafka has added these values without a new record version, and older releases read them as `UNKNOWN`. One such ACL
     /// makes DescribeAcls fail, and such configs lose their resource type in the next snapshot.
-    pub fn unknown_at(
-        &self,
-        level: MetadataVersion,
-    ) -> Option<(&'static str, MetadataVersion)> {
+    pub fn unknown_at(&self, level: MetadataVersion) -> Option<(&'static str, MetadataVersion)> {
         let (what, since) = match self {
             Self::AccessControlEntry(acl) if acl.operation == TWO_PHASE_COMMIT => {
                 ("ACLs for TWO_PHASE_COMMIT", MetadataVersion::IBP_4_1_IV0)

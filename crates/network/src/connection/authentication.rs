@@ -9,17 +9,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ottla_config::SaslListener;
+use ottla_node::request::response::Reply;
 use ottla_protocol::api;
 use ottla_protocol::api::RequestPrefix;
 use ottla_protocol::ids::Offset;
 use ottla_protocol::messages::ApiKey;
-use tokio::time::{Instant, sleep, timeout};
-use ottla_config::SaslListener;
-use ottla_node::request::response::Reply;
 use ottla_security::sasl::authenticator::{Authenticator, Mechanism, unanswered};
 use ottla_security::sasl::login_error::LoginError;
 use ottla_security::sasl::{AuthenticationError, Failure, Session, Step};
 use ottla_security::tls::NodeClaim;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Closed, Connection};
 use crate::frame_reader::{Frame, FrameError};
@@ -67,7 +67,7 @@ impl Connection {
         let config = Arc::clone(self.broker.config());
         let Some(listener) = config
             .sasl_listener(&self.context.listener)
-            .filter(|_| !self.is_of_visitor)
+            .filter(|_| !self.is_for_console_user)
         else {
             return Ok(());
         };
@@ -169,7 +169,7 @@ impl Connection {
         let keys = self
             .network
             .signing_keys
-            .of_listener(&self.context.listener);
+            .for_listener(&self.context.listener);
         let keys = keys.cloned();
         let verifiers = self.network.signing_keys.verifiers(&self.context.listener);
         let authorizer = Arc::clone(&self.broker.authorizer);
@@ -248,7 +248,7 @@ impl Connection {
             .session
             .as_mut()
             .filter(is_affected)
-            .filter(|_| !self.is_of_visitor)
+            .filter(|_| !self.is_for_console_user)
         else {
             return Ok(());
         };

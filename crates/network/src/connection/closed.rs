@@ -1,12 +1,12 @@
 //! Why a connection ends, and how that is logged and counted.
 
-use ottla_protocol::messages::ApiKey;
+use ottla_config::SaslMechanism;
 use ottla_node::client_usage::Client;
 use ottla_node::client_usage::refusal::{Cause, Refusal};
-use ottla_config::SaslMechanism;
 use ottla_node::connection_handle::Eviction;
 use ottla_node::request::repeats_by_peer::RepeatsByPeer;
 use ottla_node::request::response::RequestError;
+use ottla_protocol::messages::ApiKey;
 use ottla_security::sasl::AuthenticationError;
 use ottla_security::sasl::login_error::LoginError;
 use ottla_security::sasl::oauthbearer::strimzi::StrimziError;
@@ -212,7 +212,7 @@ impl Connection {
                 Closed::Frame(FrameError::Foreign(protocol)) => Some(*protocol),
                 _ => None,
             };
-            let lines = REFUSALS.of_cause(peer.ip(), foreign);
+            let lines = REFUSALS.for_cause(peer.ip(), foreign);
             if let Some(suppressed) = lines.pass(self.broker.now()) {
                 let client = self.refused_client.as_deref().unwrap_or("-");
                 let software = software.unwrap_or("-");
@@ -251,21 +251,21 @@ impl Connection {
                 Refusal::new(Cause::Connection("session_expired"), "", closed.to_string())
             }
             Closed::Frame(FrameError::Foreign(ForeignProtocol::Proxy)) => {
-                Refusal::of_proxy_header(&self.context.listener)
+                Refusal::for_proxy_header(&self.context.listener)
             }
             Closed::Refused(RequestError::UnknownApi(key))
                 if *key == ApiKey::Metadata as i16 && self.broker.controller_server().is_some() =>
             {
-                Refusal::of_controller_listener(&self.context.listener)
+                Refusal::for_controller_listener(&self.context.listener)
             }
             Closed::Refused(RequestError::Undecodable(error))
                 if let Some((api, version)) = self.refused_api =>
             {
-                Refusal::of_undecodable(api, version, error)
+                Refusal::for_undecodable(api, version, error)
             }
             _ => {
                 let software = self.context.software.get().map(String::as_str);
-                Refusal::of_connection(label, software, closed)
+                Refusal::for_connection(label, software, closed)
             }
         };
         if let Some(reason) = closed.public_reason_of_login() {

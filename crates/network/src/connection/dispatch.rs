@@ -5,16 +5,16 @@ use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ottla_handlers::Api;
+use ottla_node::faults;
+use ottla_node::request::response::{Reply, RequestError};
+use ottla_node::request::thread_time::ThreadTime;
+use ottla_node::request::{RequestContext, Waited};
+use ottla_partition::quota::{QuotaKind, Throttle};
 use ottla_protocol::api;
 use ottla_protocol::api::RequestPrefix;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_runtime::computation::relay;
-use ottla_node::faults;
-use ottla_handlers::Api;
-use ottla_partition::quota::{QuotaKind, Throttle};
-use ottla_node::request::response::{Reply, RequestError};
-use ottla_node::request::thread_time::ThreadTime;
-use ottla_node::request::{RequestContext, Waited};
 use ottla_telemetry::request::FetchedBy;
 
 use super::Connection;
@@ -38,7 +38,7 @@ impl Connection {
         prefix: RequestPrefix,
         frame: &Frame,
     ) -> Result<Handled, Closed> {
-        relay::assert_not_guest();
+        relay::assert_not_inline();
         let mut body = frame.bytes.clone();
         let claims_to_be_node = &self.claims_to_be_node;
         // The header of an unknown version can be decoded only up to its fixed part; only ApiVersions is handled in that

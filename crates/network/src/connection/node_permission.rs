@@ -3,10 +3,10 @@
 
 use std::sync::atomic::Ordering;
 
+use ottla_node::request::RequestContext;
 use ottla_protocol::declared::ottla_raft::OttlaRaftRequest;
 use ottla_protocol::kafka_protocol::protocol::Request;
 use ottla_protocol::messages::ApiKey;
-use ottla_node::request::RequestContext;
 use ottla_security::tls::NodeClaim;
 use ottla_security::{Operation, Resource};
 use ottla_telemetry::problem::node_refusals::Obstacle;

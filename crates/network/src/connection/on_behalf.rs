@@ -1,4 +1,4 @@
-//! Connections whose requests are those of a visitor of the console: of this node's, or of another node's
+//! Connections whose requests are those of a user of the console: of this node's, or of another node's
 //! (`client/on_behalf.rs`).
 
 use std::io;
@@ -7,26 +7,26 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use ottla_protocol::{ResponseError, api};
-use ottla_protocol::api::RequestPrefix;
-use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use tokio::net::TcpStream;
-use tokio::time::Instant;
-use ottla_node::broker::Broker;
 use ottla_client::on_behalf;
 use ottla_client::on_behalf::{TAG, VERSION};
-use ottla_runtime::computation::spawn;
 use ottla_metadata::group_acls::GROUPS_TAG;
+use ottla_node::broker::Broker;
 use ottla_node::connection_handle::ConnectionHandle;
 use ottla_node::request::response::{Reply, RequestError};
+use ottla_protocol::api::RequestPrefix;
+use ottla_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use ottla_protocol::{ResponseError, api};
+use ottla_runtime::computation::spawn;
 use ottla_security::{Operation, Principal, Resource};
+use tokio::net::TcpStream;
+use tokio::time::Instant;
 
 use super::Connection;
 use crate::NetworkResources;
 
 impl Connection {
-    /// Serve a visitor of this node as a client of `listener` that has logged in, and return the client's socket.
-    pub fn for_visitor(
+    /// Serve a console user of this node as a client of `listener` that has logged in, and return the client's socket.
+    pub fn for_console_user(
         broker: Arc<Broker>,
         network: Arc<NetworkResources>,
         listener: &str,
@@ -47,7 +47,7 @@ impl Connection {
             peer,
             Arc::new(handle),
         )?;
-        connection.become_visitor(principal, host);
+        connection.become_console_user(principal, host);
         spawn::task(async move {
             let _busy = shutdown.busy();
             tokio::select! {
@@ -58,13 +58,13 @@ impl Connection {
         Ok(client)
     }
 
-    /// The answer to an ApiVersions request, if another node names its visitor with it.
-    pub(super) fn take_visitor(
+    /// The answer to an ApiVersions request, if another node names its console user with it.
+    pub(super) fn take_console_user(
         &mut self,
         prefix: RequestPrefix,
         frame: &Bytes,
     ) -> Result<Option<Reply>, RequestError> {
-        let named = (prefix.api_version == VERSION).then(|| visitor_in(frame.clone()));
+        let named = (prefix.api_version == VERSION).then(|| console_user_in(frame.clone()));
         let Some((principal, host)) = named.flatten() else {
             return Ok(None);
         };
@@ -83,7 +83,7 @@ impl Connection {
             && has(Operation::Alter);
         let mut response = ApiVersionsResponse::default();
         if is_node {
-            self.become_visitor(principal, host);
+            self.become_console_user(principal, host);
             response.unknown_tagged_fields.insert(TAG, Bytes::new());
         } else {
             response.error_code = ResponseError::ClusterAuthorizationFailed.code();
@@ -93,15 +93,15 @@ impl Connection {
         Ok(Some(Reply::Bytes(bytes)))
     }
 
-    fn become_visitor(&mut self, principal: Principal, host: IpAddr) {
-        self.is_of_visitor = true;
+    fn become_console_user(&mut self, principal: Principal, host: IpAddr) {
+        self.is_for_console_user = true;
         self.claims_to_be_node.store(false, Ordering::Relaxed);
         self.context.principal = principal;
         self.context.peer_addr.set_ip(host);
     }
 }
 
-fn visitor_in(mut frame: Bytes) -> Option<(Principal, IpAddr)> {
+fn console_user_in(mut frame: Bytes) -> Option<(Principal, IpAddr)> {
     api::decode_request_header(&mut frame).ok()?;
     let request = api::decode_request::<ApiVersionsRequest>(&mut frame, VERSION).ok()?;
     let (mut principal, host) = on_behalf::read(request.unknown_tagged_fields.get(&TAG)?)?;

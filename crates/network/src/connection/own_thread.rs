@@ -1,7 +1,7 @@
 //! Serves a connection on a thread of its own while it causes nearly all flushes.
 //!
 //! That thread reads a window of requests, writes the journal and sends the answers. A worker of the runtime would have to
-//! hand each round to another thread, because it must not wait for the disk: other connections would wait with it. For one
+//! hand each group commit to another thread, because it must not wait for the disk: other connections would wait with it. For one
 //! Java producer with its defaults and records of 1 KiB, this saves 17 % of the broker's CPU time at the same rate (medians
 //! of 6 repeats on two CPUs).
 //!
@@ -16,14 +16,14 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use ottla_node::client_usage::handles;
+use ottla_partition::flusher::own_group_commits::OwnGroupCommits;
+use ottla_runtime::computation;
+use ottla_runtime::computation::{relay, spawn};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::runtime::{Builder, Handle, RuntimeFlavor};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::coop::unconstrained;
-use ottla_node::client_usage::handles;
-use ottla_runtime::computation;
-use ottla_runtime::computation::{relay, spawn};
-use ottla_partition::flusher::own_rounds::OwnRounds;
 
 use super::sole_producer::{MAX_WINDOW, Window};
 use super::{Closed, Connection};
@@ -32,7 +32,7 @@ use crate::frame_reader::direct_read;
 /// A connection keeps its thread for a moment after it has become idle, so the next one may need another.
 static THREADS: Semaphore = Semaphore::const_new(4);
 
-/// A round waits at most this often for more bytes. A connection that is muted does not read them.
+/// A group commit waits at most this often for more bytes. A connection that is muted does not read them.
 const MAX_WAITS: usize = 12;
 
 /// The connection, and the reason if it is to be closed.
@@ -86,7 +86,7 @@ impl Connection {
         self.has_own_thread = true;
         // With room to spare, a read also shows that the socket is empty.
         self.reader.set_read_ahead(MAX_WINDOW + 1);
-        let served = self.serve_with_rounds(&main, &socket).await;
+        let served = self.serve_with_group_commits(&main, &socket).await;
         self.reader.set_read_ahead(0);
         self.has_own_thread = false;
         let _entered = main.enter();
@@ -102,29 +102,37 @@ impl Connection {
         Ok(())
     }
 
-    /// Serves requests, and runs a round whenever that cannot go on.
-    async fn serve_with_rounds(&mut self, main: &Handle, socket: &OwnedFd) -> Result<(), Closed> {
-        let mut rounds = OwnRounds::new(Arc::clone(self.broker.partitions().flusher()));
+    /// Serves requests, and runs a group commit whenever that cannot go on.
+    async fn serve_with_group_commits(
+        &mut self,
+        main: &Handle,
+        socket: &OwnedFd,
+    ) -> Result<(), Closed> {
+        let mut group_commits =
+            OwnGroupCommits::new(Arc::clone(self.broker.partitions().flusher()));
         let requests = pin!(self.serve_requests());
         let mut work = pin!(handles::keep(requests));
         let (mut window, mut waits) = (Window::default(), 0);
         loop {
             let ended = poll_fn(|context| {
                 let _entered = main.enter();
-                if let Poll::Ready(outcome) = rounds.collect(|| work.as_mut().poll(context)) {
+                if let Poll::Ready(outcome) = group_commits.collect(|| work.as_mut().poll(context))
+                {
                     return Poll::Ready(Some(outcome));
                 }
-                while let requests @ 1.. = rounds.requests() {
+                while let requests @ 1.. = group_commits.requests() {
                     waits += 1;
                     let patience = window.patience(requests).filter(|_| waits <= MAX_WAITS);
                     if !patience.is_some_and(|limit| is_readable_within(socket, limit)) {
                         waits = 0;
-                        if let Some(time) = rounds.run() {
+                        if let Some(time) = group_commits.run() {
                             window.learn(requests, time);
                         }
                         break;
                     }
-                    match direct_read::offer(|| rounds.collect(|| work.as_mut().poll(context))) {
+                    match direct_read::offer(|| {
+                        group_commits.collect(|| work.as_mut().poll(context))
+                    }) {
                         (Poll::Ready(outcome), _) => return Poll::Ready(Some(outcome)),
                         (Poll::Pending, false) => return Poll::Ready(None),
                         (Poll::Pending, true) => {}
@@ -141,7 +149,7 @@ impl Connection {
     }
 }
 
-/// The runtime's timers count whole milliseconds, which is longer than a round. So does `poll` on other systems than Linux.
+/// The runtime's timers count whole milliseconds, which is longer than a group commit. So does `poll` on other systems than Linux.
 fn is_readable_within(socket: &OwnedFd, limit: Duration) -> bool {
     let limit = Timespec::try_from(limit)
         .ok()

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use ottla_protocol::messages::ApiKey;
 use ottla_node::client_usage::error_class::Work;
 use ottla_node::client_usage::refusal::Refusal;
 use ottla_node::client_usage::{SLOW, STALLED, handles, is_of_ottla};
+use ottla_protocol::messages::ApiKey;
 
 use super::{Connection, Request};
 
@@ -42,7 +42,7 @@ impl SlowResponses {
 /// Whether a request waits for records or for other clients by design, or is an admin request of any size.
 fn may_wait(api: &str) -> bool {
     matches!(api, "Fetch" | "ShareFetch" | "JoinGroup" | "SyncGroup")
-        || matches!(Work::of(api), Work::Inquiry | Work::Change)
+        || matches!(Work::from_api(api), Work::Inquiry | Work::Change)
 }
 
 impl Connection {
@@ -54,7 +54,7 @@ impl Connection {
         let topic = handles::last_topic().filter(|_| request.api.key == ApiKey::Produce as i16);
         let topic = topic.as_deref().unwrap_or_default();
         let refusal =
-            Refusal::of_slow_response(request.api.name, topic, request.local, request.remote);
+            Refusal::for_slow_response(request.api.name, topic, request.local, request.remote);
         self.broker.usage.add_to_streak(&self.client(), &refusal);
     }
 }

@@ -24,10 +24,7 @@ const MAX_QUESTION: usize = 64;
 
 impl Listener {
     /// Answer with `reason` until the future is dropped.
-    pub async fn explain_wait(
-        &mut self,
-        reason: &(dyn Fn() -> String + Sync),
-    ) -> Infallible {
+    pub async fn explain_wait(&mut self, reason: &(dyn Fn() -> String + Sync)) -> Infallible {
         loop {
             let Ok(accepted) = self.socket.accept().await else {
                 sleep(ACCEPT_PAUSE).await;

@@ -5,9 +5,9 @@ use std::cell::Cell;
 use std::io;
 use std::io::IoSliceMut;
 
+use ottla_node::request::response::Part;
 use ottla_storage::fs::File;
 use ottla_storage::read::FileRange;
-use ottla_node::request::response::Part;
 
 use super::outgoing::Outgoing;
 use super::{QUANTUM, Sender, Sent, range_cut_short};

@@ -3,9 +3,9 @@
 
 use std::io;
 
-use ottla_storage::read::FileRange;
-use ottla_storage::lock::lock;
 use ottla_node::request::response::Part;
+use ottla_storage::lock::lock;
+use ottla_storage::read::FileRange;
 
 use super::Sender;
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use ottla_protocol::api;
-use rustls::{AlertDescription, Error as TlsError, PeerIncompatible};
-use tokio::net::TcpStream;
 use ottla_security::tls::{NodeClaim, PrincipalError, Refusal, SslContext};
 use ottla_telemetry::problem::node_refusals::Obstacle;
+use rustls::{AlertDescription, Error as TlsError, PeerIncompatible};
+use tokio::net::TcpStream;
 
 use super::Transport;
 use super::tls::TlsStream;
@@ -232,7 +232,7 @@ async fn handshake(
         Err(error) => return Err(error.on(socket)),
     };
     match TlsStream::new(socket, session, principal) {
-        Ok(stream) if KernelTls::of_this_machine().encrypts() => {
+        Ok(stream) if KernelTls::for_this_machine().encrypts() => {
             Ok(Transport::KernelTls(Box::new(stream)))
         }
         Ok(stream) => Ok(Transport::Tls(Box::new(stream))),
@@ -251,7 +251,7 @@ async fn peek_claim(socket: &TcpStream) -> Option<NodeClaim> {
         if let [_, _, _, high, low, hello @ ..] = &bytes[..arrived]
             && hello.len() >= usize::from(u16::from_be_bytes([*high, *low]))
         {
-            return NodeClaim::of_client_hello(&bytes[..arrived]);
+            return NodeClaim::from_client_hello(&bytes[..arrived]);
         }
         if arrived == bytes.len() {
             break;
@@ -292,7 +292,7 @@ fn classify(error: io::Error) -> HandshakeError {
     };
     match tls {
         TlsError::NoCertificatesPresented => HandshakeError::NoCertificate,
-        TlsError::InvalidCertificate(_) => match Refusal::of(&error) {
+        TlsError::InvalidCertificate(_) => match Refusal::from_error(&error) {
             Some(refusal) => HandshakeError::Refused(Box::new(refusal)),
             None => HandshakeError::Certificate(
                 "has a key that does not fit the signature of the handshake",

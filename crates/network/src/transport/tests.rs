@@ -5,8 +5,17 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_config::{BrokerConfig, SecurityProtocol};
+use ottla_node::connection_handle::ConnectionHandle;
+use ottla_node::request::response::Part;
+use ottla_runtime::clock::SystemClock;
+use ottla_security::tls::SslContext;
+use ottla_security::tls::testing::{
+    Made, ca, params, self_signed, server, signed_by, version1, write,
+};
 use ottla_storage::fs::{Fs, OpenMode, OsFs};
 use ottla_storage::read::FileRange;
+use ottla_telemetry::Telemetry;
 use rustls::crypto::aws_lc_rs;
 use rustls::{ClientConfig, RootCertStore};
 use tempfile::TempDir;
@@ -15,13 +24,6 @@ use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream as ClientStream;
-use ottla_runtime::clock::SystemClock;
-use ottla_config::{BrokerConfig, SecurityProtocol};
-use ottla_node::connection_handle::ConnectionHandle;
-use ottla_node::request::response::Part;
-use ottla_security::tls::SslContext;
-use ottla_security::tls::testing::{Made, ca, params, self_signed, server, signed_by, version1, write};
-use ottla_telemetry::Telemetry;
 
 use super::handshake::{HandshakeError, accept};
 use super::*;

@@ -9,19 +9,19 @@ use std::future::Future;
 use std::io;
 use std::os::fd::AsFd;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BytesMut};
+use ottla_runtime::platform;
+use ottla_security::Principal;
 use rustls::kernel::KernelConnection;
 use rustls::server::ServerConnectionData;
 use rustls::{AlertDescription, ContentType, Error as TlsError, SupportedCipherSuite};
 use tokio::io::{AsyncReadExt, Interest, ReadBuf};
 use tokio::net::TcpStream;
-use ottla_runtime::platform;
-use ottla_security::Principal;
 
 use crate::expected_bytes::ExpectedBytes;
 use control::KeyUpdate;
@@ -91,7 +91,7 @@ impl TlsStream {
         session: Session,
         principal: Option<Principal>,
     ) -> io::Result<Self> {
-        let kernel_encrypts = KernelTls::of_this_machine().encrypts();
+        let kernel_encrypts = KernelTls::for_this_machine().encrypts();
         Self::with_encryption(socket, session, principal, kernel_encrypts)
     }
 
@@ -301,7 +301,7 @@ impl TlsStream {
 
     /// Tell the client that the next record has another key, and give that to the kernel.
     fn poll_new_key(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let can_change = self.writer.is_some() || KernelTls::of_this_machine().changes_keys();
+        let can_change = self.writer.is_some() || KernelTls::for_this_machine().changes_keys();
         if !can_change || self.suite.tls13().is_none() {
             return Poll::Ready(Err(io::Error::other(
                 "the connection needs a new key, which needs TLS 1.3 and Linux 6.14: the client has to connect again",

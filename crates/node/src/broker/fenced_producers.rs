@@ -50,14 +50,14 @@ impl Broker {
         id: &str,
         sent: Option<i16>,
     ) -> Option<(String, Option<&'static str>)> {
-        if let Some(timeout_ms) = self.transactions().timeouts().of_current_producer(id) {
+        if let Some(timeout_ms) = self.transactions().timeouts().for_current_producer(id) {
             return Some((timed_out(timeout_ms), Some(COMMIT_SOONER)));
         }
         let coordinator = self
             .transactions()
             .coordinator_of(&self.metadata.image(), id);
         coordinator.filter(|it| *it == self.metadata.node_id())?;
-        let Initialization { client, epoch } = self.transactional_clients.of(id)?;
+        let Initialization { client, epoch } = self.transactional_clients.initialization(id)?;
         if let Some(sent) = sent.filter(|it| *it >= epoch.0) {
             let reason = format!(
                 "its epoch {sent} is not the coordinator's, although no other producer has been initialized since"

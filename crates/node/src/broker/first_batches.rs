@@ -25,11 +25,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{Offset, ProducerId, Sequence, Timestamp};
-use ottla_protocol::record::BatchHeader;
 use ottla_config::mirror_topic;
-use ottla_storage::lock::lock;
 use ottla_metadata::cache::MetadataCache;
 use ottla_metadata::delta::MetadataDelta;
 use ottla_metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
@@ -37,6 +33,10 @@ use ottla_metadata::metadata_publisher::MetadataPublisher;
 use ottla_metadata::producer_id_manager::ProducerIdManager;
 use ottla_metadata::service::MetadataService;
 use ottla_partition::Partition;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{Offset, ProducerId, Sequence, Timestamp};
+use ottla_protocol::record::BatchHeader;
+use ottla_storage::lock::lock;
 
 /// How many batches for one partition a producer may have on their way.
 const MAX_IN_FLIGHT: u8 = 5;

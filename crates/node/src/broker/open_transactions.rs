@@ -5,16 +5,16 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Mutex;
 use std::time::Duration;
 
+use ottla_coordinator::transaction::message::Description;
+use ottla_coordinator::transaction::state::TransactionState;
 use ottla_protocol::declared::ottla_problems::OpenTransaction;
 use ottla_protocol::declared::ottla_status::OffsetStatus;
 use ottla_protocol::ids::{ProducerEpoch, Timestamp};
-use ottla_text::first_of;
-use tokio::time::timeout;
-use ottla_coordinator::transaction::message::Description;
-use ottla_coordinator::transaction::state::TransactionState;
 use ottla_storage::lock::lock;
 use ottla_telemetry::events::words::rough_span;
 use ottla_telemetry::problem::{Kind, Problem, Subject, Text, named};
+use ottla_text::first_of;
+use tokio::time::timeout;
 
 use super::Broker;
 use super::stalled_partitions::MAX_STALLS;
@@ -67,7 +67,7 @@ impl TransactionalClients {
         }
     }
 
-    pub(super) fn of(&self, id: &str) -> Option<Initialization> {
+    pub(super) fn initialization(&self, id: &str) -> Option<Initialization> {
         lock(&self.clients)
             .0
             .get(&self.hasher.hash_one(id))
@@ -76,7 +76,7 @@ impl TransactionalClients {
 
     /// The client as an addition to its transactional id in a sentence. Empty if it is unknown.
     pub(super) fn in_brackets(&self, id: &str) -> Text {
-        self.of(id)
+        self.initialization(id)
             .map_or_else(Text::default, |it| " (" + it.client + ")")
     }
 }
@@ -112,7 +112,7 @@ impl Broker {
         let open = open.map(|(id, it)| OpenTransaction {
             client: self
                 .transactional_clients
-                .of(&id)
+                .initialization(&id)
                 .map(|it| it.client.to_string())
                 .unwrap_or_default(),
             id: id.to_string(),

@@ -10,15 +10,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use ottla_protocol::ids::ProducerId;
-use ottla_runtime::computation;
 use ottla_config::BrokerConfig;
 use ottla_config::state_budget::{StateKind, Urgency};
-use ottla_storage::lock::lock;
-use ottla_telemetry::memory_limit::{Claimant, LimitReached, MemoryLimit};
 use ottla_partition::Partition;
 use ottla_partition::manager::PartitionManager;
+use ottla_protocol::ids::ProducerId;
+use ottla_runtime::computation;
+use ottla_storage::lock::lock;
 use ottla_telemetry::LimitUsage;
+use ottla_telemetry::memory_limit::{Claimant, LimitReached, MemoryLimit};
 use ottla_telemetry::striped::Advance;
 
 use super::Broker;

@@ -4,16 +4,20 @@
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
 
-use ottla_protocol::declared::ottla_diagnosis::{FETCHES_AGAIN, FETCHES_NEVER, FETCHES_NO_MORE, FETCHES_ON, StalledConsumer};
-use ottla_protocol::declared::ottla_problems::{NEXT_COMPACTED, NEXT_DELETED, NEXT_NOTHING, NEXT_RECORD, NEXT_UNKNOWN, StalledPartition};
+use ottla_coordinator::loader::{batches, read_range};
+use ottla_partition::Partition;
+use ottla_partition::consumer_positions::{Fetching, Seen};
+use ottla_protocol::declared::ottla_diagnosis::{
+    FETCHES_AGAIN, FETCHES_NEVER, FETCHES_NO_MORE, FETCHES_ON, StalledConsumer,
+};
+use ottla_protocol::declared::ottla_problems::{
+    NEXT_COMPACTED, NEXT_DELETED, NEXT_NOTHING, NEXT_RECORD, NEXT_UNKNOWN, StalledPartition,
+};
 use ottla_protocol::declared::ottla_status::OffsetStatus;
 use ottla_protocol::ids::{Offset, PartitionIndex, TopicPartition};
 use ottla_storage::error::ReadError;
 use ottla_storage::fs::Source;
-use ottla_coordinator::loader::{batches, read_range};
 use ottla_storage::lock::lock;
-use ottla_partition::Partition;
-use ottla_partition::consumer_positions::{Fetching, Seen};
 
 use super::Broker;
 
@@ -105,7 +109,7 @@ impl Broker {
             };
             let position = match partition
                 .consumer_positions
-                .of(self.usage.hash(&*consumer.client_id))
+                .for_client(self.usage.hash(&*consumer.client_id))
             {
                 Seen::Unknown => return None,
                 Seen::Never => return Some(consumer),

@@ -5,31 +5,33 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_protocol::ids::Timestamp;
-use ottla_storage::fs::Fs;
-use ottla_storage::fs::crash::CrashFs;
-use ottla_storage::log_dir::LogDir;
-use ottla_runtime::clock::{Clock, ManualClock};
+use ottla_controller::testing::service;
 use ottla_coordinator::group::coordinator::GroupCoordinator;
 use ottla_coordinator::group::lag::Leaders;
 use ottla_coordinator::share;
 use ottla_coordinator::share::coordinator::ShareCoordinator;
-use ottla_coordinator::transaction::coordinator::{Dependencies, TransactionCoordinator, transaction_config};
+use ottla_coordinator::share_partition::share_partition_manager;
+use ottla_coordinator::share_partition::share_partition_manager::SharePartitionManager;
+use ottla_coordinator::transaction::coordinator::{
+    Dependencies, TransactionCoordinator, transaction_config,
+};
 use ottla_metadata::cache::MetadataCache;
 use ottla_metadata::delta::MetadataDelta;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::metadata_publisher::MetadataPublisher;
 use ottla_metadata::service::MetadataService;
-use ottla_controller::testing::service;
-use ottla_replication::mirror;
-use ottla_replication::mirror::Mirrors;
 use ottla_partition::fetch_session::cache::FetchSessionCache;
 use ottla_partition::manager::PartitionManager;
 use ottla_partition::quota::ClientQuotas;
-use ottla_security::Authorizer;
-use ottla_coordinator::share_partition::share_partition_manager;
-use ottla_coordinator::share_partition::share_partition_manager::SharePartitionManager;
+use ottla_protocol::ids::Timestamp;
+use ottla_replication::mirror;
+use ottla_replication::mirror::Mirrors;
+use ottla_runtime::clock::{Clock, ManualClock};
 use ottla_runtime::shutdown::Shutdown;
+use ottla_security::Authorizer;
+use ottla_storage::fs::Fs;
+use ottla_storage::fs::crash::CrashFs;
+use ottla_storage::log_dir::LogDir;
 use ottla_telemetry::Telemetry;
 
 use crate::broker::first_batches::FirstBatches;
@@ -170,4 +172,3 @@ pub fn broker_with(metadata: MetadataService, clock: Arc<dyn Clock>) -> Broker {
         authorizer: Arc::new(authorizer),
     }
 }
-

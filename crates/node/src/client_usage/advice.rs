@@ -7,7 +7,7 @@ use ottla_protocol::ids::Offset;
 use ottla_storage::error::ReadError;
 
 /// The advice for a failed read, if the offsets tell more than the code.
-pub fn of_read(error: &ReadError) -> Option<&'static str> {
+pub fn read_advice(error: &ReadError) -> Option<&'static str> {
     let ReadError::OffsetOutOfRange { offset, start, .. } = error else {
         return None;
     };
@@ -23,7 +23,7 @@ pub fn of_read(error: &ReadError) -> Option<&'static str> {
 macro_rules! codes {
     ($( $($error:ident)|+ $(in $($api:literal)|+)?: $reason:literal $advice:literal; )*) => {
         /// The reason and the advice. Either may be empty.
-        pub fn of(api: &str, error: E) -> (&'static str, &'static str) {
+        pub fn advice_for(api: &str, error: E) -> (&'static str, &'static str) {
             match error {
                 $( $(E::$error)|+ $(if matches!(api, $($api)|+))? => ($reason, $advice), )*
                 _ => ("", ""),

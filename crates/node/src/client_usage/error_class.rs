@@ -24,7 +24,7 @@ pub enum Work {
 }
 
 impl Work {
-    pub fn of(api: &str) -> Self {
+    pub fn from_api(api: &str) -> Self {
         match api {
             "Produce" => Self::Write,
             "Fetch"
@@ -143,7 +143,7 @@ pub(super) fn needs_recovery(api: &str, error: E) -> bool {
 
 /// The cause of an error, as far as its code tells, and how it behaves. `None` if it is expected.
 pub fn classify(api: &str, error: E) -> Option<(Cause, Pattern)> {
-    let work = Work::of(api);
+    let work = Work::from_api(api);
     if is_about_existence(api, work, error) || is_expected(api, work, error) {
         return None;
     }
@@ -153,7 +153,7 @@ pub fn classify(api: &str, error: E) -> Option<(Cause, Pattern)> {
         Pattern::Redirected
     };
     if work == Work::Write
-        && let Some(cause) = of_batch(error)
+        && let Some(cause) = batch_cause(error)
     {
         return Some((cause, Pattern::Refused));
     }
@@ -223,7 +223,7 @@ pub fn classify(api: &str, error: E) -> Option<(Cause, Pattern)> {
     })
 }
 
-fn of_batch(error: E) -> Option<Cause> {
+fn batch_cause(error: E) -> Option<Cause> {
     match error {
         E::MessageTooLarge | E::RecordListTooLarge => Some(Cause::TooLarge),
         E::InvalidTimestamp => Some(Cause::Timestamp),

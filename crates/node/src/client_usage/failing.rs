@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use ottla_protocol::ResponseError;
 use ottla_client::SOFTWARE_NAME;
+use ottla_protocol::ResponseError;
 use ottla_security::ResourceType;
 
 use super::error_class::is_fencing;
@@ -107,7 +107,9 @@ impl Failing {
         // A coordinator gives its own advice to only one of the clients that fail together.
         let is_coordinated = self.answer.is_some() && self.resource_type != ResourceType::Topic;
         let own_advice = self.advice.filter(|_| !is_coordinated);
-        let usual_advice = self.answer.map(|(api, error)| advice::of(api, error).1);
+        let usual_advice = self
+            .answer
+            .map(|(api, error)| advice::advice_for(api, error).1);
         let is_closed = matches!(self.cause, Cause::Connection(_));
         let words = self.reason.split(' ').filter(|_| is_closed);
         let words = words.filter(|it| !it.contains(|c: char| c.is_ascii_digit()));

@@ -10,9 +10,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ottla_partition::topic::Topic;
 use ottla_protocol::ResponseError;
 use ottla_storage::lock::lock;
-use ottla_partition::topic::Topic;
 
 use super::note::{MAX_PER_REQUEST, Note};
 use super::table::{Counters, MAX_ROWS};
@@ -166,7 +166,7 @@ impl Handles {
         context: &RequestContext<'_>,
         topic: &Topic,
     ) -> &Counters {
-        let (client, now) = (Client::of(context), usage.clock.monotonic());
+        let (client, now) = (Client::from_context(context), usage.clock.monotonic());
         let handle = Handle {
             topic_id: topic.id.0.as_u128(),
             topic: Arc::clone(&topic.name),

@@ -54,12 +54,7 @@ impl Note {
     }
 
     /// Whether it is about this error in this partition or topic.
-    pub fn explains(
-        &self,
-        error: ResponseError,
-        topic: &str,
-        partition: Option<i32>,
-    ) -> bool {
+    pub fn explains(&self, error: ResponseError, topic: &str, partition: Option<i32>) -> bool {
         if self.subject.is_empty() {
             return self.error == Some(error);
         }
@@ -67,11 +62,7 @@ impl Note {
     }
 
     /// The client lacks a permission. A topic with an empty name stands for any topic.
-    pub fn of_denial(
-        operation: Operation,
-        resource: Resource<'_>,
-        is_explicit: bool,
-    ) -> Self {
+    pub fn for_denial(operation: Operation, resource: Resource<'_>, is_explicit: bool) -> Self {
         let resource_type = resource.resource_type();
         let name = resource.name();
         let rule = if is_explicit {

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use ottla_storage::lock::lock;
 use ottla_metadata::image::MetadataImage;
+use ottla_storage::lock::lock;
 use ottla_telemetry::problem::streak::ISOLATED_FOR;
 use ottla_telemetry::problem::{Kind, Problem, Severity};
 

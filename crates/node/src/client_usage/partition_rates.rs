@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ottla_partition::topic::Topic;
 use ottla_protocol::declared::ottla_usage::PartitionRate;
 use ottla_protocol::ids::TopicId;
-use ottla_partition::topic::Topic;
 
 use super::meter::{Meter, Periods};
 

@@ -1,10 +1,10 @@
 //! Which broker is responsible for the subject of a refusal.
 
-use ottla_protocol::ids::PartitionIndex;
+use ottla_config::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_coordinator::group::partition_for;
 use ottla_metadata::image::TopicImage;
 use ottla_metadata::service::MetadataService;
-use ottla_config::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use ottla_protocol::ids::PartitionIndex;
 use ottla_security::ResourceType;
 
 use super::refusal::Refusal;
@@ -33,4 +33,3 @@ pub const fn coordinator_topic(resource_type: ResourceType) -> Option<&'static s
 pub fn shard_of(id: &str, topic: &TopicImage) -> i32 {
     i32::try_from(partition_for(id, topic.partition_count())).unwrap_or(0)
 }
-

@@ -297,8 +297,8 @@ mod tests {
     use ottla_protocol::testing::{Random, seeds};
 
     use super::*;
-    use ottla_client::SOFTWARE_NAME;
     use crate::client_usage::watched::Watched;
+    use ottla_client::SOFTWARE_NAME;
 
     fn client(id: &str) -> Client {
         Client::new("alice", id, [127, 0, 0, 1].into())

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use ottla_protocol::declared::ottla_usage::{OttlaUsageResponse, UsageRow};
 use ottla_partition::quota::QuotaKind;
+use ottla_protocol::declared::ottla_usage::{OttlaUsageResponse, UsageRow};
 
 use super::meter::{Meter, Periods};
 use super::refusal::Refusal;

@@ -26,14 +26,14 @@ impl ClientUsage {
         if !dropped.is_empty() {
             let name = topic.to_owned();
             self.notice(Kind::DoubtfulSetting, topic, move |image| {
-                of_dropped_configs(&client, &name, &dropped, image)
+                dropped_configs_problem(&client, &name, &dropped, image)
             });
         }
     }
 }
 
 /// `None` if the topic has all these configs again, or is gone.
-fn of_dropped_configs(
+fn dropped_configs_problem(
     client: &Client,
     topic: &str,
     dropped: &BTreeMap<String, String>,

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_coordinator::group::message::{GroupRequest, GroupResponse, Origin};
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::LeaveGroupRequest;
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
-use ottla_coordinator::group::message::{GroupRequest, GroupResponse, Origin};
 
 use crate::broker::Broker;
 

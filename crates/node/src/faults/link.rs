@@ -13,10 +13,10 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ottla_protocol::ResponseError;
-use serde_json::{Value, json};
-use tokio::sync::oneshot;
 use ottla_runtime::computation::relay;
 use ottla_storage::lock::lock;
+use serde_json::{Value, json};
+use tokio::sync::oneshot;
 
 use super::candidate::Candidate;
 use super::named::Named;

@@ -7,17 +7,21 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
-use ottla_protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerId as WireId};
-use tokio::sync::{mpsc, oneshot};
-use tokio::time::Instant;
-use ottla_runtime::clock::Clock;
-use ottla_runtime::computation::spawn;
 use ottla_metadata::service::MetadataService;
 use ottla_partition::manager::{PartitionManager, ReplicaDirectory};
+use ottla_protocol::ResponseError;
+use ottla_protocol::messages::assign_replicas_to_dirs_request::{
+    DirectoryData, PartitionData, TopicData,
+};
+use ottla_protocol::messages::{
+    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerId as WireId,
+};
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::Shutdown;
 use ottla_telemetry::log::Repeats;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 use crate::broker::Broker;
 

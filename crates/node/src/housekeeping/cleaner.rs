@@ -11,23 +11,23 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use ottla_config::BrokerConfig;
+use ottla_config::dynamic::broker_config;
+use ottla_partition::Partition;
+use ottla_partition::decompressed_limit::DecompressedLimit;
+use ottla_partition::manager::PartitionManager;
 use ottla_protocol::ids::{Offset, Timestamp};
+use ottla_runtime::computation::spawn;
 use ottla_storage::fs::Source;
+use ottla_storage::lock::lock;
 use ottla_storage::{CleanError, CleanStats, CleanerLimits, LogCleaner, LogToClean, PartitionLog};
+use ottla_telemetry::events::words::counted;
+use ottla_telemetry::problem::{Kind, Problem, Problems, Subject};
+use ottla_telemetry::{Collect, Name, Page};
 use ottla_text::first_of;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use ottla_runtime::computation::spawn;
-use ottla_config::BrokerConfig;
-use ottla_config::dynamic::broker_config;
-use ottla_storage::lock::lock;
-use ottla_partition::Partition;
-use ottla_partition::decompressed_limit::DecompressedLimit;
-use ottla_partition::manager::PartitionManager;
-use ottla_telemetry::events::words::counted;
-use ottla_telemetry::problem::{Kind, Problem, Problems, Subject};
-use ottla_telemetry::{Collect, Name, Page};
 
 use super::deletion_gate::DeletionGate;
 use crate::broker::Broker;
@@ -72,7 +72,7 @@ pub fn start(broker: &Arc<Broker>) {
     spawn::task(async move {
         tokio::select! {
             () = broker.shutdown().requested() => {}
-            () = DeletionGate::of(&broker).opened() => {}
+            () = DeletionGate::for_broker(&broker).opened() => {}
         }
         while !broker.shutdown().is_requested() && backoff(&broker).await {
             pass(&broker, &cleaner, &exclusions).await;
@@ -167,7 +167,7 @@ fn limits(config: &BrokerConfig, threads: usize) -> CleanerLimits {
         // Half for reading, half for writing.
         io_buffer_bytes: (share(config.log.log_cleaner_io_buffer_size.into()) / 2)
             .max(MIN_IO_BUFFER),
-        max_content: DecompressedLimit::of_produced(config),
+        max_content: DecompressedLimit::for_produced(config),
     }
 }
 

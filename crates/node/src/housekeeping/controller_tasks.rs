@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
-use ottla_runtime::computation::spawn;
 use ottla_controller::server::ControllerServer;
+use ottla_runtime::computation::spawn;
 use ottla_telemetry::events::words::counted;
 use ottla_telemetry::events::{Action, NewEvent};
+use tokio::time::sleep;
 
 use crate::broker::Broker;
 

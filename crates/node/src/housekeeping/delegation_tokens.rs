@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use ottla_runtime::computation::spawn;
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use crate::broker::Broker;
 

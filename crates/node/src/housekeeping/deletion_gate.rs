@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ottla_protocol::ids::BrokerId;
-use tokio::time::Instant;
 use ottla_metadata::cache::MetadataCache;
 use ottla_metadata::incarnation::is_ottla;
 use ottla_partition::manager::PartitionManager;
+use ottla_protocol::ids::BrokerId;
 use ottla_telemetry::Telemetry;
+use tokio::time::Instant;
 
 use crate::broker::Broker;
 
@@ -35,7 +35,7 @@ pub(super) struct DeletionGate {
 }
 
 impl DeletionGate {
-    pub(super) fn of(broker: &Broker) -> Self {
+    pub(super) fn for_broker(broker: &Broker) -> Self {
         let interval_ms = broker.config().log.log_retention_check_interval_ms;
         Self {
             telemetry: Arc::clone(broker.telemetry()),

@@ -12,20 +12,22 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_protocol::declared::ottla_open_transactions::{OttlaOpenTransactionsRequest, OttlaOpenTransactionsResponse, PartitionTransaction};
+use ottla_client::mirror::batches::is_mirrored;
+use ottla_client::{Brokers, Lane};
+use ottla_config::topic_name::TRANSACTIONS_TOPIC;
+use ottla_coordinator::transaction::markers::Marker;
+use ottla_metadata::restore::ClusterRestore;
+use ottla_partition::manager::PartitionManager;
+use ottla_protocol::declared::ottla_open_transactions::{
+    OttlaOpenTransactionsRequest, OttlaOpenTransactionsResponse, PartitionTransaction,
+};
 use ottla_protocol::ids::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 use ottla_protocol::record::EndTxnMarker;
-use tokio::time::{Instant, sleep, timeout};
-use ottla_client::{Brokers, Lane};
 use ottla_runtime::computation::spawn;
-use ottla_coordinator::transaction::markers::Marker;
 use ottla_storage::lock::lock;
-use ottla_metadata::restore::ClusterRestore;
-use ottla_config::topic_name::TRANSACTIONS_TOPIC;
-use ottla_client::mirror::batches::is_mirrored;
-use ottla_partition::manager::PartitionManager;
 use ottla_telemetry::problem::{Kind, Problem, Problems, Subject};
 use ottla_telemetry::{Collect, Page};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::search_partitions;
 use crate::broker::Broker;
@@ -171,7 +173,7 @@ async fn round(broker: &Broker, others: Option<&Brokers>, watched: &mut Watched)
     }
     if others.is_some()
         && !denied.is_empty()
-        && let Some(restore) = ClusterRestore::of(&broker.metadata().image())
+        && let Some(restore) = ClusterRestore::from_image(&broker.metadata().image())
     {
         denied.retain(|it| restore.may_follow(it.producer_id));
         abort(broker, &denied).await;

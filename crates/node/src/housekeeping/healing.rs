@@ -5,16 +5,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_protocol::declared::ottla_disks::OttlaDisksRequest;
-use tokio::time::{sleep, timeout};
 use ottla_client::{Brokers, ClientError};
+use ottla_config::healing::HealingSettings;
+use ottla_metadata::image::{BrokerRegistration, MetadataImage};
+use ottla_protocol::declared::ottla_disks::OttlaDisksRequest;
 use ottla_replication::cluster::DiskReporter;
 use ottla_runtime::computation::spawn;
-use ottla_config::healing::HealingSettings;
 use ottla_storage::lock::lock;
-use ottla_metadata::image::{BrokerRegistration, MetadataImage};
 use ottla_telemetry::problem::{Kind, Problem, Problems, Subject};
 use ottla_telemetry::{Collect, Page};
+use tokio::time::{sleep, timeout};
 
 use crate::broker::Broker;
 
@@ -61,7 +61,7 @@ pub fn start(broker: &Arc<Broker>, others: Arc<Brokers>, mut reporter: DiskRepor
 /// Sends one report, if healing is on, and returns the problems to list.
 async fn exchange(broker: &Broker, others: &Brokers, reporter: &mut DiskReporter) -> Vec<Problem> {
     let image = broker.metadata().cache.image();
-    if !HealingSettings::of(&image.configs.layers(broker.config(), &())).is_on() {
+    if !HealingSettings::from_layers(&image.configs.layers(broker.config(), &())).is_on() {
         return Vec::new();
     }
     let mut report = OttlaDisksRequest {

@@ -6,18 +6,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla_storage::Piece;
-use tokio::runtime::Handle;
-use ottla_runtime::clock::Clock;
-use ottla_runtime::computation::spawn;
 use ottla_config::dynamic::dynamic_only;
-use ottla_storage::lock::lock;
 use ottla_metadata::service::MetadataService;
 use ottla_partition::manager::{PartitionManager, ReplicaDirectory};
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::Shutdown;
+use ottla_storage::Piece;
+use ottla_storage::lock::lock;
 use ottla_telemetry::log::Repeats;
 use ottla_telemetry::rate::Rates;
 use ottla_telemetry::{Collect, Name, Page};
+use tokio::runtime::Handle;
 
 use super::assignments_manager::Assignments;
 use super::scheduler;

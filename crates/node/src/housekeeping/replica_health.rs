@@ -4,13 +4,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_client::Brokers;
-use ottla_runtime::computation::spawn;
-use ottla_storage::lock::lock;
 use ottla_partition::disk_health::Ailment;
 use ottla_partition::manager::PartitionManager;
 use ottla_replication::replica::health_exchange::HealthExchange;
 use ottla_replication::replica::removed_replicas::RemovedReplicaCheck;
 use ottla_replication::replica::repair::{Repair, fetch_from};
+use ottla_runtime::computation::spawn;
+use ottla_storage::lock::lock;
 use ottla_telemetry::catalogue::Name;
 use ottla_telemetry::problem::Problems;
 use ottla_telemetry::{Collect, Page};

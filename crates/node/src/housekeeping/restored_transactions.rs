@@ -7,15 +7,15 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ottla_client::mirror::batches::is_mirrored;
+use ottla_metadata::restore::ClusterRestore;
+use ottla_partition::manager::PartitionManager;
 use ottla_protocol::ids::{Offset, ProducerId, TopicPartition};
-use tokio::time::sleep;
 use ottla_runtime::computation::spawn;
 use ottla_storage::lock::lock;
-use ottla_metadata::restore::ClusterRestore;
-use ottla_client::mirror::batches::is_mirrored;
-use ottla_partition::manager::PartitionManager;
 use ottla_telemetry::problem::{Kind, Problem, Problems, Subject};
 use ottla_telemetry::{Collect, Page};
+use tokio::time::sleep;
 
 use super::search_partitions;
 use crate::broker::Broker;
@@ -55,7 +55,7 @@ fn problem((partition, producer_id, first_offset): &Transaction) -> Problem {
 
 /// Call this when the logs are open, and before the broker leads any of them.
 pub async fn start(broker: &Arc<Broker>) {
-    if ClusterRestore::of(&broker.metadata().image()).is_some() {
+    if ClusterRestore::from_image(&broker.metadata().image()).is_some() {
         return;
     }
     let open = search_partitions(broker, open_in).await;

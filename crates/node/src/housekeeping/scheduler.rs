@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::MissedTickBehavior;
 use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::Shutdown;
+use tokio::time::MissedTickBehavior;
 
 /// Runs `work` every `period`, for the first time after one period, until `shutdown` is requested. The shutdown waits
 /// for work that is in progress. If `work` panics, that is logged, and it runs again after the next period.

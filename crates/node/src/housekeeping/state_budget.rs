@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use ottla_config::state_budget::StateKind;
-use ottla_storage::lock::lock;
-use ottla_metadata::image::MetadataImage;
 use ottla_controller::size_limit;
+use ottla_metadata::image::MetadataImage;
+use ottla_storage::lock::lock;
 
 use super::scheduler;
 use crate::broker::Broker;

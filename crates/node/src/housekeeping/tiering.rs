@@ -3,8 +3,16 @@
 use std::io;
 use std::sync::Arc;
 
+use ottla_client::Brokers;
+use ottla_config::dynamic::broker_number;
 use ottla_config::key_name;
+use ottla_metadata::service::MetadataService;
+use ottla_partition::Partition;
+use ottla_partition::manager::PartitionManager;
 use ottla_protocol::ids::{LeaderEpoch, Offset, TopicId};
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
+use ottla_runtime::shutdown::Shutdown;
 use ottla_storage::backup::read_only_tier;
 use ottla_storage::fs::Source;
 use ottla_storage::retention::RetainedLog;
@@ -14,14 +22,6 @@ use ottla_tiering::owner::Node;
 use ottla_tiering::{Host, PartitionId, Policy, RemoteLogManager, Replica, Tier};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use ottla_client::Brokers;
-use ottla_runtime::clock::Clock;
-use ottla_runtime::computation::spawn;
-use ottla_config::dynamic::broker_number;
-use ottla_metadata::service::MetadataService;
-use ottla_partition::Partition;
-use ottla_partition::manager::PartitionManager;
-use ottla_runtime::shutdown::Shutdown;
 
 use super::deletion_gate::DeletionGate;
 use crate::broker::Broker;
@@ -31,11 +31,7 @@ mod monitoring;
 mod upkeep;
 
 /// If the broker has a tier, start its manager once all logs are `loaded`. The shutdown waits for its end.
-pub fn start(
-    broker: &Broker,
-    brokers: Option<Arc<Brokers>>,
-    mut loaded: watch::Receiver<bool>,
-) {
+pub fn start(broker: &Broker, brokers: Option<Arc<Brokers>>, mut loaded: watch::Receiver<bool>) {
     let Some(tier) = broker.partitions().tier() else {
         return;
     };
@@ -45,7 +41,7 @@ pub fn start(
         metadata: broker.metadata().clone(),
         brokers,
         clock: Arc::clone(broker.partitions().cluster_clock()) as _,
-        gate: DeletionGate::of(broker),
+        gate: DeletionGate::for_broker(broker),
         shutdown: broker.shutdown().clone(),
         runtime: Handle::current(),
     });

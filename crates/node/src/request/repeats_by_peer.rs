@@ -20,13 +20,13 @@ impl RepeatsByPeer {
     }
 
     /// The limit for log lines about `peer`.
-    pub fn of(&self, peer: IpAddr) -> &Repeats {
-        self.of_cause(peer, ())
+    pub fn for_peer(&self, peer: IpAddr) -> &Repeats {
+        self.for_cause(peer, ())
     }
 
-    /// Like [`Self::of`], with a separate limit for each cause. Causes must come from a small set, so that a client
+    /// Like [`Self::for_peer`], with a separate limit for each cause. Causes must come from a small set, so that a client
     /// cannot multiply its limit.
-    pub fn of_cause(&self, peer: IpAddr, cause: impl Hash) -> &Repeats {
+    pub fn for_cause(&self, peer: IpAddr, cause: impl Hash) -> &Repeats {
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
         let hash = hasher.hash_one((peer.to_canonical(), cause));
         &self.0[hash as usize % LIMITS]
@@ -41,7 +41,7 @@ mod tests {
     #[test]
     fn a_client_is_limited_over_all_its_connections_and_does_not_hide_others() {
         let lines = RepeatsByPeer::new();
-        let pass = |peer: &str| lines.of(peer.parse().unwrap()).pass(Timestamp(0));
+        let pass = |peer: &str| lines.for_peer(peer.parse().unwrap()).pass(Timestamp(0));
         assert_eq!(pass("10.0.0.1"), Some(0));
         assert_eq!(pass("10.0.0.1"), None);
         assert_eq!(pass("::ffff:10.0.0.1"), None);

@@ -3,9 +3,9 @@
 use std::fmt;
 
 use bytes::Bytes;
+use ottla_partition::flushed_offset::CommitWait;
 use ottla_protocol::api::{DecodeError, EncodeError};
 use ottla_storage::read::FileRange;
-use ottla_partition::flushed_offset::CommitWait;
 
 use super::ConnectionContext;
 

@@ -5,8 +5,8 @@ use std::pin::pin;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use tokio::time::Instant;
 use ottla_storage::lock::lock;
+use tokio::time::Instant;
 
 /// Sums up the time spent polling the futures of one request.
 #[derive(Debug, Default)]

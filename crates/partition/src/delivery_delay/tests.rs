@@ -1,10 +1,10 @@
 use futures_util::FutureExt;
+use ottla_config::{BrokerConfig, TopicConfig};
 use ottla_protocol::ids::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
 use ottla_protocol::record::{BatchBuilder, EndTxnMarker};
 use ottla_storage::Fs;
 use ottla_storage::append::AppendOrigin;
 use ottla_storage::fs::crash::CrashFs;
-use ottla_config::{BrokerConfig, TopicConfig};
 
 use super::*;
 use crate::tests::partition;

@@ -11,13 +11,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use rpds::HashTrieMapSync;
-use uuid::Uuid;
 use ottla_config::state_budget::StateKind;
 use ottla_config::{BrokerConfig, NetworkSettings};
 use ottla_storage::lock::lock;
 use ottla_telemetry::memory_limit::{Claimant, MemoryLimit};
 use ottla_telemetry::{Collect, LimitUsage, Name, Page};
+use rpds::HashTrieMapSync;
+use uuid::Uuid;
 
 use super::{CachedPartitions, FetchSession, NO_SESSION};
 
@@ -72,7 +72,7 @@ impl FetchSessionCache {
     }
 
     /// No sessions, and the limit on their memory that `config` has.
-    pub fn of(config: &BrokerConfig) -> Self {
+    pub fn from_config(config: &BrokerConfig) -> Self {
         let max = config.ottla.ottla_fetch_sessions_memory_bytes;
         let share = config.budget_share(StateKind::FetchSessions);
         Self {

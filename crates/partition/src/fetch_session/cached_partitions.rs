@@ -520,7 +520,7 @@ impl CachedPartition {
 
 impl From<&FetchPartition> for PartitionData {
     fn from(wanted: &FetchPartition) -> Self {
-        let progress = FollowerProgress::of(wanted);
+        let progress = FollowerProgress::from_partition(wanted);
         Self {
             fetch_offset: wanted.fetch_offset,
             progress: (progress != FollowerProgress::default()).then(|| Box::new(progress)),

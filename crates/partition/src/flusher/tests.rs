@@ -6,15 +6,17 @@ use std::path::Path;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition};
+use ottla_config::{BrokerConfig, TopicConfig};
+use ottla_protocol::ids::{
+    LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition,
+};
 use ottla_protocol::record::{BatchBuilder, ValidBatch};
 use ottla_protocol::testing::{is_default_run, seeds};
+use ottla_runtime::clock::SystemClock;
 use ottla_storage::append::AppendOrigin;
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::fs::fault::{Fault, FaultFs};
 use ottla_storage::{Disposition, Fs, LogConfig, LogDir, LogManager, PartitionLog};
-use ottla_runtime::clock::SystemClock;
-use ottla_config::{BrokerConfig, TopicConfig};
 
 use super::*;
 use crate::pending_commits::PendingCommits;
@@ -167,7 +169,7 @@ fn requests_that_wait_together_share_one_write_to_the_journal() {
     let fs: Arc<dyn Fs> = Arc::new(disk.clone());
     let partition = lead(open_with_journal(&fs, 64 << 10));
     partition.hold_flushes();
-    let round = |batches: usize| {
+    let group_commit = |batches: usize| {
         let mut commits = PendingCommits::default();
         for _ in 0..batches {
             let produced = partition.produce(batch(10), None, true, Timestamp(5));
@@ -179,7 +181,7 @@ fn requests_that_wait_together_share_one_write_to_the_journal() {
         partition.log().journal().stats().writes
     };
     // The first flush asks for the journal, and the second one marks the log.
-    assert_eq!([1, 1, 5, 1].map(round), [0, 0, 1, 2]);
+    assert_eq!([1, 1, 5, 1].map(group_commit), [0, 0, 1, 2]);
     assert_eq!(partition.log().lock().recovery_point(), Offset(2));
     assert_eq!(partition.offsets().high_watermark, Offset(8));
     let left: Arc<dyn Fs> = Arc::new(disk.crash(1, 0));

@@ -6,8 +6,8 @@
 use std::thread;
 use std::time::Duration;
 
-use ottla_storage::Writeback;
 use ottla_runtime::clock::Clock;
+use ottla_storage::Writeback;
 
 /// The least time from one flush to the next, and the most.
 const MIN_INTERVAL: Duration = Duration::from_millis(5);
@@ -17,7 +17,7 @@ const CALM_RATE: f64 = 20e6;
 /// A writeback ends after this time, in case that nobody waits for the disk any more.
 const TURN: Duration = Duration::from_secs(1);
 
-/// Work off a backlog for a while. The next round takes it up again.
+/// Work off a backlog for a while. The next group commit takes it up again.
 pub(super) fn write_back(writeback: Writeback, clock: &dyn Clock) {
     let journaled = || writeback.journal().stats().written;
     let (before, mut spent) = (journaled(), Duration::ZERO);
@@ -27,7 +27,7 @@ pub(super) fn write_back(writeback: Writeback, clock: &dyn Clock) {
             return;
         }
         let took = clock.monotonic().saturating_sub(started);
-        // The rate during a flush alone would say little, because rounds may have waited for it.
+        // The rate during a flush alone would say little, because group commits may have waited for it.
         thread::sleep(MIN_INTERVAL.saturating_sub(took));
         let passed = took.max(MIN_INTERVAL);
         let rate = (journaled() - before) as f64 / (spent + passed).as_secs_f64();

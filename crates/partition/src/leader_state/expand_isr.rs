@@ -1,7 +1,7 @@
 //! When a follower joins the ISR (`Partition.maybeExpandIsr`). The leader checks this after each of its fetches.
 
-use ottla_protocol::ids::BrokerId;
 use ottla_metadata::image::ClusterImage;
+use ottla_protocol::ids::BrokerId;
 
 use super::{IsrProposal, LeaderState};
 use crate::in_sync_replicas::IsrChange;

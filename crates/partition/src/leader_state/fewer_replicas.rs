@@ -3,8 +3,8 @@
 //! The replicas that go may be the majority that has a record on disk (`majority.rs`). So Ottla's controllers wait until the
 //! leader confirms that the others have it on disk, too. It does that by proposing the ISR unchanged.
 
-use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_metadata::image::{ClusterImage, PartitionRegistration};
+use ottla_protocol::ids::{BrokerId, Offset};
 
 use super::{IsrProposal, LeaderState};
 use crate::in_sync_replicas::IsrChange;

@@ -2,7 +2,7 @@
 //! majority of them has it on disk. It survives a power cut of all machines, together with the loss of any one disk.
 //!
 //! A replica may then lack committed records after a crash, so elections compare its log with others
-//! (`metadata/controller/log_comparison.rs`).
+//! (`controller/decisions/log_comparison.rs`).
 
 use ottla_protocol::ids::Offset;
 
@@ -24,11 +24,7 @@ pub(crate) fn needed_disks(replicas: usize, min_isr: usize) -> usize {
 
 impl LeaderState {
     /// The offset below which all records are committed by this rule, if it applies.
-    pub(crate) fn majority_end(
-        &self,
-        inputs: &DecisionInputs<'_>,
-        own: OwnDisk,
-    ) -> Option<Offset> {
+    pub(crate) fn majority_end(&self, inputs: &DecisionInputs<'_>, own: OwnDisk) -> Option<Offset> {
         let replicas = self.followers.len() + 1;
         if self.isr.committed().len() < replicas {
             return None;

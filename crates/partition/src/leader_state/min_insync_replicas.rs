@@ -3,10 +3,10 @@
 //! Before the append the error is NOT_ENOUGH_REPLICAS, and nothing is written. If the ISR shrinks while the producer
 //! waits, it is NOT_ENOUGH_REPLICAS_AFTER_APPEND. Records with acks=0 and acks=1 are appended in any case.
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::Offset;
 use ottla_metadata::features::uncounted_replicas;
 use ottla_metadata::image::{ClusterImage, PartitionRegistration};
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::Offset;
 
 use super::LeaderState;
 use crate::NotAppended;

@@ -11,10 +11,7 @@ use crate::in_sync_replicas::IsrChange;
 
 impl LeaderState {
     /// Propose that the followers that are not caught up leave the ISR, or else those that are spared.
-    pub(crate) fn shrink(
-        &mut self,
-        inputs: &DecisionInputs<'_>,
-    ) -> Option<IsrProposal> {
+    pub(crate) fn shrink(&mut self, inputs: &DecisionInputs<'_>) -> Option<IsrProposal> {
         if self.isr.is_changing() {
             return None;
         }

@@ -4,9 +4,9 @@
 //! for the rest of the log, only a deletion lets them catch up, and only committed records are deleted. So the leader first
 //! has the controller empty the ELR. That risks no record, but the partition now waits for this broker if it fails.
 
-use ottla_protocol::ids::Offset;
 use ottla_metadata::features::controllers_clear_elr;
 use ottla_metadata::image::ClusterImage;
+use ottla_protocol::ids::Offset;
 
 use super::{DecisionInputs, IsrProposal, LeaderState};
 use crate::in_sync_replicas::IsrChange;
@@ -29,10 +29,7 @@ impl LeaderState {
     }
 
     /// Propose to empty the ELR, unless another change is pending.
-    pub(crate) fn clear_elr(
-        &mut self,
-        cluster: &ClusterImage,
-    ) -> Option<IsrProposal> {
+    pub(crate) fn clear_elr(&mut self, cluster: &ClusterImage) -> Option<IsrProposal> {
         (self.has_elr && !self.isr.is_changing()).then(|| IsrProposal {
             clears_elr: true,
             ..self.propose(IsrChange::Shrink(Vec::new()), cluster)
@@ -40,11 +37,7 @@ impl LeaderState {
     }
 
     /// Raise the high watermark towards `upto` as if the ISR were large enough, provided that the ELR is empty.
-    pub(crate) fn commit_for_deletion(
-        &mut self,
-        upto: Offset,
-        inputs: &DecisionInputs<'_>,
-    ) {
+    pub(crate) fn commit_for_deletion(&mut self, upto: Offset, inputs: &DecisionInputs<'_>) {
         if !self.has_elr {
             self.advance(&DecisionInputs {
                 min_isr: 1,

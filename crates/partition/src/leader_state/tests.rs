@@ -1,6 +1,9 @@
 use ottla_metadata::features::REASSIGNMENT_FEATURE;
 use ottla_metadata::image::MetadataImage;
-use ottla_metadata::record::{BrokerFeature, BrokerRegistrationChangeRecord, ControllerFeature, DIRECTORY_LOST, RegisterBrokerRecord, RegisterControllerRecord};
+use ottla_metadata::record::{
+    BrokerFeature, BrokerRegistrationChangeRecord, ControllerFeature, DIRECTORY_LOST,
+    RegisterBrokerRecord, RegisterControllerRecord,
+};
 
 use super::*;
 

@@ -8,10 +8,10 @@
 use std::collections::HashSet;
 use std::sync::Mutex;
 
-use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
-use ottla_storage::lock::lock;
 use ottla_metadata::features::{controllers_derive_elr, controllers_have_majority_commits};
 use ottla_metadata::image::{LeaderRecoveryState, PartitionRegistration};
+use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
+use ottla_storage::lock::lock;
 
 use super::PartitionManager;
 use crate::offline::Cause;

@@ -10,11 +10,11 @@ use std::sync::Mutex;
 
 use ottla_protocol::ids::TopicPartition;
 use ottla_storage::LogManager;
-use ottla_storage::log_dir::LogDir;
-use ottla_telemetry::problem::log_dirs::offline_directory;
 use ottla_storage::lock::lock;
+use ottla_storage::log_dir::LogDir;
 use ottla_telemetry::log::Repeats;
 use ottla_telemetry::problem::Problem;
+use ottla_telemetry::problem::log_dirs::offline_directory;
 
 use super::PartitionManager;
 

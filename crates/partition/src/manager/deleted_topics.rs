@@ -11,11 +11,11 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
+use ottla_metadata::delta::MetadataDelta;
+use ottla_metadata::image::{MAX_REMOVED, MetadataImage, may_have_segments};
 use ottla_protocol::ids::TopicId;
 use ottla_storage::backup::deleted_topics;
 use ottla_storage::lock::lock;
-use ottla_metadata::delta::MetadataDelta;
-use ottla_metadata::image::{may_have_segments, MAX_REMOVED, MetadataImage};
 
 use super::PartitionManager;
 

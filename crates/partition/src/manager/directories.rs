@@ -7,15 +7,15 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Mutex;
 
-use ottla_protocol::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
-use ottla_storage::error::OpenError;
-use tokio::sync::Notify;
-use uuid::Uuid;
-use ottla_storage::lock::lock;
 use ottla_metadata::delta::MetadataDelta;
 use ottla_metadata::image::{MetadataImage, TopicImage};
 use ottla_metadata::record::{DIRECTORY_LOST, MetadataVersion};
+use ottla_protocol::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
+use ottla_storage::error::OpenError;
+use ottla_storage::lock::lock;
 use ottla_telemetry::log::Repeats;
+use tokio::sync::Notify;
+use uuid::Uuid;
 
 use super::{PartitionManager, added_replicas};
 use crate::topic::Topic;

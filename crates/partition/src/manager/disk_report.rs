@@ -22,7 +22,7 @@ impl PartitionManager {
         let devices: Vec<_> = self.logs.dirs().map(|dir| device(dir.path())).collect();
         let dirs = self.logs.dirs().zip(self.directory_ids()).enumerate();
         let disks = dirs.map(|(index, (dir, id))| {
-            let space = Space::of(dir.path())
+            let space = Space::for_path(dir.path())
                 .ok()
                 .filter(|_| !has_failed(dir.path()))?;
             let sharing = devices.iter().filter(|it| **it == devices[index]).count() as u64;

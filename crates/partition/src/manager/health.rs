@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use ottla_config::key_name;
 use ottla_protocol::ids::{Timestamp, TopicPartition};
-use ottla_storage::scrub::Damage;
-use ottla_text::first_of;
-use ottla_telemetry::problem::log_dirs::kept_tail_problems;
 use ottla_storage::lock::lock;
+use ottla_storage::scrub::Damage;
 use ottla_telemetry::disk::Space;
 use ottla_telemetry::events::words::rough_span;
+use ottla_telemetry::problem::log_dirs::kept_tail_problems;
 use ottla_telemetry::problem::{Kind, Problem, Problems, Subject};
+use ottla_text::first_of;
 
 use super::PartitionManager;
 use crate::Partition;
@@ -97,7 +97,9 @@ impl PartitionManager {
                 LogDirState::Failed => found.add(self.covered.failed_dir_problem(dir)),
                 LogDirState::Full => {
                     let text = format!("the disk of {path} is full");
-                    let space = Space::of(dir).map(Space::in_words).unwrap_or_default();
+                    let space = Space::for_path(dir)
+                        .map(Space::in_words)
+                        .unwrap_or_default();
                     let problem = Problem::new(Kind::DiskFull, Subject::Directory(path), text);
                     found.add(problem.with_detail(space));
                 }

@@ -1,9 +1,9 @@
-//! Truncates the logs of followers, and knows which of them have kept records in files (`partition/kept_tail.rs`).
+//! Truncates the logs of followers, and knows which of them have kept records in files (`kept_tail.rs`).
 
+use ottla_metadata::features::controllers_derive_elr;
 use ottla_protocol::ids::{LeaderEpoch, Offset, TopicPartition};
 use ottla_storage::TailKind;
 use ottla_storage::error::AppendError;
-use ottla_metadata::features::controllers_derive_elr;
 
 use super::PartitionManager;
 use crate::Partition;

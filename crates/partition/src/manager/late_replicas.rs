@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla_protocol::ids::TopicPartition;
-use ottla_storage::lock::lock;
 use ottla_metadata::features::controllers_have_majority_commits;
 use ottla_metadata::image::MetadataImage;
+use ottla_protocol::ids::TopicPartition;
+use ottla_storage::lock::lock;
 use ottla_telemetry::log::Repeats;
 
 use super::PartitionManager;

@@ -1,5 +1,5 @@
 //! Owns the fact that a replica may lack records. Storage has the evidence (`log_manager/losses.rs`), and [`decide`] says
-//! what follows. Damage within an open log is repaired in place (`partition/damage.rs`).
+//! what follows. Damage within an open log is repaired in place (`damage.rs`).
 //!
 //! | Finding | If the replica | Then |
 //! |---|---|---|
@@ -15,19 +15,21 @@
 //! | a log is too damaged to be opened | has given way to two others in sync | a new copy |
 //!
 //! The metadata may count a replica as complete although its disk was replaced or set back. So while a partition has no
-//! leader, the controller gets the state and the end of each log (`metadata/controller/log_comparison.rs`).
+//! leader, the controller gets the state and the end of each log (`controller/decisions/log_comparison.rs`).
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 
-use ottla_protocol::declared::ottla_presence::{INCOMPLETE, OttlaEpochStart, OttlaReplicaLog, RESTARTED, UNINTERRUPTED, UNREADABLE, UNSYNCED};
-use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
-use ottla_text::first_of;
-use ottla_telemetry::problem::broker_ids::named_brokers;
-use ottla_storage::lock::lock;
 use ottla_metadata::image::{MetadataImage, PartitionRegistration};
+use ottla_protocol::declared::ottla_presence::{
+    INCOMPLETE, OttlaEpochStart, OttlaReplicaLog, RESTARTED, UNINTERRUPTED, UNREADABLE, UNSYNCED,
+};
+use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
+use ottla_storage::lock::lock;
 use ottla_telemetry::log::Repeats;
+use ottla_telemetry::problem::broker_ids::named_brokers;
 use ottla_telemetry::problem::{Kind, Problem, Subject};
+use ottla_text::first_of;
 
 use super::PartitionManager;
 use super::health::LISTED;
@@ -364,7 +366,9 @@ impl PartitionManager {
             return Some(unreadable);
         };
         // Once the partition knows that it has no leader, nothing is appended to its log or removed from its end.
-        if partition.assignment() != Assignment::of(&registration, self.config.node_id()) {
+        if partition.assignment()
+            != Assignment::from_registration(&registration, self.config.node_id())
+        {
             return None;
         }
         let (reader, histories) = (partition.reader(), &self.losses.histories);

@@ -7,10 +7,10 @@
 use std::io;
 use std::path::PathBuf;
 
-use ottla_storage::fs::Fs;
-use ottla_storage::inspect::lost_batches::file_with_lost_batches;
 use ottla_config::BrokerConfig;
 use ottla_metadata::format::METADATA_DIR;
+use ottla_storage::fs::Fs;
+use ottla_storage::inspect::lost_batches::file_with_lost_batches;
 
 use super::PartitionManager;
 use crate::topic_rules::TopicRules;

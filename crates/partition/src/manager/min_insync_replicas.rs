@@ -3,10 +3,10 @@
 //! These count the new replicas (`leader_state/min_insync_replicas.rs`). A partition with fewer replicas than its
 //! `min.insync.replicas` then refuses writes with acks=all, although all its original replicas are in sync.
 
-use ottla_text::first_of;
-use ottla_metadata::features::{keeps_min_isr, uncounted_replicas};
 use ottla_metadata::delta::MetadataDelta;
+use ottla_metadata::features::{keeps_min_isr, uncounted_replicas};
 use ottla_telemetry::problem::{Kind, Problem, Subject};
+use ottla_text::first_of;
 
 use super::PartitionManager;
 use super::health::LISTED;

@@ -1,4 +1,4 @@
-//! Replicas whose logs may be in a data directory that is missing (`partition/directory_history.rs`).
+//! Replicas whose logs may be in a data directory that is missing (`directory_history.rs`).
 //!
 //! The disk may only not be mounted, so an empty log must not take the place of the only good copy. Such a replica stays
 //! offline until one of these happens:
@@ -12,16 +12,16 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla_protocol::declared::ottla_missing_dirs::WaitingReplica;
-use ottla_protocol::ids::{BrokerId, TopicId, TopicPartition};
-use ottla_storage::log_dir::LogDir;
-use ottla_storage::log_manager::LogManager;
-use uuid::Uuid;
-use ottla_storage::lock::lock;
 use ottla_metadata::image::{MetadataImage, PartitionRegistration};
 use ottla_metadata::record::is_directory_id;
+use ottla_protocol::declared::ottla_missing_dirs::WaitingReplica;
+use ottla_protocol::ids::{BrokerId, TopicId, TopicPartition};
+use ottla_storage::lock::lock;
+use ottla_storage::log_dir::LogDir;
+use ottla_storage::log_manager::LogManager;
 use ottla_telemetry::events::words::{counted, listed};
 use ottla_telemetry::problem::{Kind, Problem, Subject};
+use uuid::Uuid;
 
 use super::PartitionManager;
 use crate::directory_history::{DirectoryHistory, OpenDir};

@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use ottla_metadata::image::{PartitionRegistration, TopicImage};
 use ottla_protocol::ids::{PartitionIndex, TopicId, TopicPartition};
 use ottla_storage::log_manager::{Disposition, LoadReport, Outcome, PartitionLog};
 use uuid::Uuid;
-use ottla_metadata::image::{PartitionRegistration, TopicImage};
 
 use super::{PartitionManager, added_replicas, missing_dirs};
-use crate::{Partition, load_progress};
 use crate::offline::Cause;
 use crate::role::{Assignment, Role, with_other_replicas};
 use crate::topic::{Slot, Topic};
 use crate::topic_rules::TopicRules;
+use crate::{Partition, load_progress};
 
 impl PartitionManager {
     /// Open the logs that were found at startup and are not open yet. Returns once all have been tried, or when the log
@@ -149,7 +149,7 @@ impl PartitionManager {
         had_replica: bool,
     ) -> Arc<Slot> {
         let broker = self.config.node_id();
-        let assignment = Assignment::of(registration, broker);
+        let assignment = Assignment::from_registration(registration, broker);
         let replicas = with_other_replicas(registration, broker);
         let slot = Arc::new(Slot::new(assignment, replicas));
         if assignment.role == Role::None {

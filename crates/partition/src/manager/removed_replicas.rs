@@ -13,17 +13,17 @@
 //! A stray may not record a high watermark, for example if it comes from a backup. Then it is a problem only if the leader has
 //! none of its records, because an uncommitted tail is normal.
 //!
-//! Records that a truncation has kept in files (`partition/kept_tail.rs`) stay in any case.
+//! Records that a truncation has kept in files (`kept_tail.rs`) stay in any case.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
+use ottla_metadata::image::{MetadataImage, PartitionRegistration, TopicImage, stale_elr};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use ottla_storage::TailKind;
-use ottla_storage::log_manager::{Stray, StrayRecords};
 use ottla_storage::lock::lock;
-use ottla_metadata::image::{stale_elr, MetadataImage, PartitionRegistration, TopicImage};
+use ottla_storage::log_manager::{Stray, StrayRecords};
 use ottla_telemetry::problem::{Kind, Problem, Subject, argument};
 
 use super::PartitionManager;
@@ -206,12 +206,7 @@ impl PartitionManager {
         let topic = image.topics.get(log.topic_id);
         let Some(known) = topic.and_then(|it| it.partition(log.partition.partition)) else {
             // The topic has been deleted since the replica was removed.
-            if image
-                .topics
-                .removed
-                .of_any_kind()
-                .any(|id| id == log.topic_id)
-            {
+            if image.topics.removed.all_ids().any(|id| id == log.topic_id) {
                 self.dispose_of(path, &log, None);
             }
             return State::Settled;

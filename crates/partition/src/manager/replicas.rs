@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use tokio::sync::mpsc;
 use ottla_storage::lock::lock;
 use ottla_telemetry::sample::ReplicationSample;
+use tokio::sync::mpsc;
 
 use super::PartitionManager;
 use crate::Partition;

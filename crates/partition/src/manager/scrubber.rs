@@ -1,20 +1,20 @@
 //! Reads all local segments in the background, so that damage is found while other replicas still have good copies.
 //!
 //! A *pass* goes through all logs, one after the other. It begins `ottla.scrub.interval.ms` after the end of the last one,
-//! or on request. What it finds becomes a suspect of its partition (`partition/damage.rs`).
+//! or on request. What it finds becomes a suspect of its partition (`damage.rs`).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ottla_config::dynamic::broker_number;
 use ottla_config::key_name;
+use ottla_metadata::image::MetadataImage;
 use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
 use ottla_storage::checkpoint::Offsets;
 use ottla_storage::fs::File;
-use ottla_storage::scrub::{bytes_from, scrub, segment_with};
-use ottla_config::dynamic::broker_number;
 use ottla_storage::lock::lock;
-use ottla_metadata::image::MetadataImage;
+use ottla_storage::scrub::{bytes_from, scrub, segment_with};
 
 use super::PartitionManager;
 use crate::Partition;

@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 use std::sync::Mutex;
 
+use ottla_metadata::image::MetadataImage;
 use ottla_protocol::ids::{Timestamp, TopicId};
 use ottla_storage::LogManager;
 use ottla_storage::fs::Fs;
-use ottla_storage::log_manager::Stray;
-use ottla_text::{first_of, size};
 use ottla_storage::lock::lock;
-use ottla_metadata::image::MetadataImage;
+use ottla_storage::log_manager::Stray;
 use ottla_telemetry::events::words::counted;
 use ottla_telemetry::problem::{Kind, Problem, Subject};
+use ottla_text::{first_of, size};
 
 /// Number of strays that are named for each data directory.
 const LISTED: usize = 10;
@@ -37,7 +37,7 @@ impl Strays {
         have_dirs_changed: bool,
     ) {
         if !is_single_node && !have_dirs_changed {
-            let removed = image.topics.removed.of_any_kind();
+            let removed = image.topics.removed.all_ids();
             let gone = removed.filter(|id| image.topics.get(*id).is_none());
             self.deleted_topics = gone.collect();
         }

@@ -9,11 +9,11 @@ use std::path::Path;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use ottla_metadata::record::{ConfigRecord, MetadataRecord, PartitionRecord, TopicRecord};
 use ottla_protocol::ids::{BrokerId, PartitionIndex, Timestamp};
+use ottla_runtime::clock::ManualClock;
 use ottla_storage::fs::crash::CrashFs;
 use uuid::Uuid;
-use ottla_runtime::clock::ManualClock;
-use ottla_metadata::record::{ConfigRecord, MetadataRecord, PartitionRecord, TopicRecord};
 
 use super::*;
 

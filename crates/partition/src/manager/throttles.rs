@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use ottla_protocol::ids::BrokerId;
-use ottla_text::first_of;
 use ottla_telemetry::problem::{Kind, Problem, Severity, Subject};
+use ottla_text::first_of;
 
 use super::PartitionManager;
 use super::health::LISTED;

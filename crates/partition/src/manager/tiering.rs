@@ -6,16 +6,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::{key_name, BrokerConfig, TopicConfig, tiered_topic, topic_name};
-use ottla_protocol::ids::{Timestamp, TopicId};
-use ottla_storage::platform::descriptor_limit;
-use ottla_tiering::{Settings, Tier};
-use ottla_runtime::clock::Clock;
 use ottla_config::dynamic::{Layers, broker_number};
 use ottla_config::topic::is_tiered;
+use ottla_config::{BrokerConfig, TopicConfig, key_name, tiered_topic, topic_name};
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::{internal_topic, tier_metadata};
+use ottla_protocol::ids::{Timestamp, TopicId};
+use ottla_runtime::clock::Clock;
 use ottla_runtime::platform;
+use ottla_storage::platform::descriptor_limit;
+use ottla_tiering::{Settings, Tier};
 
 use super::PartitionManager;
 use crate::remote_log::RemoteRules;

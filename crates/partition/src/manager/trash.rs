@@ -6,10 +6,10 @@
 
 use std::io;
 
-use ottla_protocol::ids::{PartitionIndex, Timestamp, TopicId};
-use ottla_storage::fs::{read_small, write_atomically};
 use ottla_metadata::deleted_topic::{DeletedTopic, TOPIC_FILE};
 use ottla_metadata::image::PartitionRegistration;
+use ottla_protocol::ids::{PartitionIndex, Timestamp, TopicId};
+use ottla_storage::fs::{read_small, write_atomically};
 
 use super::PartitionManager;
 use super::trash_notes::TrashNotes;

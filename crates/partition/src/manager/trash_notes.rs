@@ -4,14 +4,14 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_protocol::ids::TopicId;
-use ottla_storage::LogManager;
-use ottla_storage::fs::{Fs, write_atomically};
-use ottla_storage::own_files::TRASHED_OFFSETS;
-use ottla_runtime::clock::Clock;
 use ottla_metadata::deleted_topic::{DeletedTopic, TOPIC_FILE};
 use ottla_metadata::delta::MetadataDelta;
 use ottla_metadata::image::{MetadataImage, TopicImage};
+use ottla_protocol::ids::TopicId;
+use ottla_runtime::clock::Clock;
+use ottla_storage::LogManager;
+use ottla_storage::fs::{Fs, write_atomically};
+use ottla_storage::own_files::TRASHED_OFFSETS;
 use ottla_telemetry::log::rfc3339;
 
 use crate::log_dirs::LogDirs;

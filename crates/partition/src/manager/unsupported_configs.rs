@@ -48,19 +48,19 @@ pub(super) fn refusal(
 mod tests {
     use super::*;
 
-    fn of(topic: &str, name: &str, value: &str) -> Option<String> {
+    fn warning_for(topic: &str, name: &str, value: &str) -> Option<String> {
         refusal(topic, &[(name.to_owned(), value.to_owned())].into(), false)
     }
 
     #[test]
     fn tiered_topics_are_refused_however_the_value_is_written() {
         for value in ["true", "TRUE", " True "] {
-            let refusal = of("t", REMOTE_STORAGE_ENABLE, value).unwrap();
+            let refusal = warning_for("t", REMOTE_STORAGE_ENABLE, value).unwrap();
             assert!(refusal.contains("tiered storage"), "{refusal}");
         }
-        assert_eq!(of("t", REMOTE_STORAGE_ENABLE, "false"), None);
+        assert_eq!(warning_for("t", REMOTE_STORAGE_ENABLE, "false"), None);
         assert_eq!(
-            of("__consumer_offsets", REMOTE_STORAGE_ENABLE, "true"),
+            warning_for("__consumer_offsets", REMOTE_STORAGE_ENABLE, "true"),
             None
         );
     }
@@ -68,10 +68,10 @@ mod tests {
     #[test]
     fn only_unreadable_values_that_protect_records_are_refused() {
         for name in PROTECTING_KEYS {
-            assert!(of("t", name, "forever").unwrap().contains(name));
+            assert!(warning_for("t", name, "forever").unwrap().contains(name));
         }
         // Apache Kafka 3 accepted these.
-        assert_eq!(of("t", "segment.bytes", "1000"), None);
-        assert_eq!(of("t", "message.format.version", "0.10.2"), None);
+        assert_eq!(warning_for("t", "segment.bytes", "1000"), None);
+        assert_eq!(warning_for("t", "message.format.version", "0.10.2"), None);
     }
 }

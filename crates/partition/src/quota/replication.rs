@@ -8,8 +8,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use ottla_protocol::ids::{BrokerId, PartitionIndex};
 use ottla_config::QuotaSettings;
+use ottla_protocol::ids::{BrokerId, PartitionIndex};
 use ottla_storage::lock::lock;
 
 use super::rate::{Rate, Windows};
@@ -103,7 +103,7 @@ pub enum ThrottledReplicas {
 
 impl ThrottledReplicas {
     /// Parse a list of `partition:broker` pairs that has passed its check.
-    pub fn of(broker: BrokerId, items: &[String]) -> Self {
+    pub fn for_broker(broker: BrokerId, items: &[String]) -> Self {
         if items.iter().any(|item| item == "*") {
             return Self::All;
         }
@@ -170,7 +170,7 @@ mod tests {
     fn only_replicas_of_this_broker_are_throttled() {
         let of = |text: &str| {
             let items: Vec<String> = text.split(',').map(str::to_owned).collect();
-            ThrottledReplicas::of(BrokerId(2), &items)
+            ThrottledReplicas::for_broker(BrokerId(2), &items)
         };
         let throttled = of("0:1,0:2,3:2,4:20");
         let found: Vec<i32> = (0..6)

@@ -1,6 +1,6 @@
-use ottla_runtime::clock::ManualClock;
 use ottla_metadata::record::{ClientQuotaRecord, EntityData, MetadataRecord};
 use ottla_protocol::ids::Timestamp;
+use ottla_runtime::clock::ManualClock;
 
 use super::*;
 

@@ -2,11 +2,11 @@
 
 use std::sync::Mutex;
 
+use ottla_metadata::expired_records::ExpiredRecords;
 use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_storage::error::ReadError;
-use ottla_storage::retention::{RetainedLog, Retention};
-use ottla_metadata::expired_records::ExpiredRecords;
 use ottla_storage::lock::lock;
+use ottla_storage::retention::{RetainedLog, Retention};
 
 use crate::Partition;
 use crate::retention_rules::RetentionMode;

@@ -90,7 +90,7 @@ const KEYS: usize = 128;
 static BY_KEY: [Option<&Shape>; KEYS] = by_key();
 
 /// The shape of requests for an API.
-pub(super) fn of(api_key: i16) -> Option<&'static Shape> {
+pub(super) fn request_shape(api_key: i16) -> Option<&'static Shape> {
     let key = usize::try_from(api_key).ok()?;
     *BY_KEY.get(key)?
 }

@@ -67,7 +67,7 @@ impl BatchHeader {
     }
 
     /// A header for a message of format v0 or v1, with zeros in all other fields.
-    pub(super) fn of_message(magic: i8, crc: u32, codec_id: u8) -> Self {
+    pub(super) fn for_message(magic: i8, crc: u32, codec_id: u8) -> Self {
         let mut header = Self([0; HEADER_LEN]);
         header.0[MAGIC_AT] = magic as u8;
         header.put(CRC_AT, crc.to_be_bytes());

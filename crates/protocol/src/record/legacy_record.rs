@@ -135,7 +135,7 @@ impl<'a> LegacyBatch<'a> {
             });
         }
         let messages = decompress(&outer)?;
-        let Span { first, last, count } = Span::of(&messages)?;
+        let Span { first, last, count } = Span::read(&messages)?;
         if last > outer.offset {
             return Err(malformed(count - 1, "its offset is above its wrapper's"));
         }
@@ -218,7 +218,7 @@ struct Span {
 
 impl Span {
     /// Check the messages. Their magic may differ from the wrapper's, which the cleaner of Kafka 0.10.0 brought about.
-    fn of(mut messages: &[u8]) -> Result<Self, RecordError> {
+    fn read(mut messages: &[u8]) -> Result<Self, RecordError> {
         let mut span = Self {
             first: Offset(-1),
             last: Offset(-1),

@@ -81,7 +81,7 @@ pub(super) fn legacy_header(bytes: &[u8]) -> Option<BatchHeader> {
             *bytes.get(TIMESTAMP_AT..)?.first_chunk()?,
         )),
     };
-    let mut header = BatchHeader::of_message(prefix.magic, crc, attributes & CODEC);
+    let mut header = BatchHeader::for_message(prefix.magic, crc, attributes & CODEC);
     header.set_base_offset(prefix.offset);
     header.set_batch_length(prefix.length);
     header.set_leader_epoch(LeaderEpoch::NONE);

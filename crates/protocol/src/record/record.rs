@@ -194,7 +194,7 @@ pub(super) struct Summary {
 impl Summary {
     /// Reads an uncompressed `body`. `None` unless it is exactly `count` well-formed records with the offset deltas 0, 1,
     /// 2, ... With nothing to report, this takes a fraction of the instructions of a [`RecordReader`].
-    pub(super) fn of_plain(
+    pub(super) fn from_plain(
         mut body: &[u8],
         count: i32,
         mut visit: impl FnMut(&Record<'_>),

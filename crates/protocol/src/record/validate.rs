@@ -339,7 +339,7 @@ fn usual_records(
     if header.codec_id() != Compression::None.id() || header.is_log_append_time() {
         return None;
     }
-    let summary = Summary::of_plain(body, header.records_count(), visit)?;
+    let summary = Summary::from_plain(body, header.records_count(), visit)?;
     let at = |delta| header.base_timestamp().0.checked_add(delta).map(Timestamp);
     let (min, max) = (
         at(summary.min_timestamp_delta)?,

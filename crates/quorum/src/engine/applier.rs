@@ -16,7 +16,9 @@ use ottla_storage::File;
 use ottla_storage::lock::lock;
 
 use super::disk::{Disk, Parts};
-use crate::raft_types::{Companion, LeaderId, LogId, Membership, Payload, SnapshotMeta, StoredMembership, Types};
+use crate::raft_types::{
+    Companion, LeaderId, LogId, Membership, Payload, SnapshotMeta, StoredMembership, Types,
+};
 use crate::state_machine::SnapshotWriter;
 use crate::store::log::weight;
 

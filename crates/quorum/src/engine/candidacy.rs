@@ -47,7 +47,7 @@ impl Engine {
             let is_granted = self.poll(view, id, request).await?.vote_granted;
             // Old connections can outlive a fault that all nodes share, such as an expired certificate. The present
             // leader then still works, and a new one would not.
-            let address = &view.seats.get(&id)?.contact.address;
+            let address = &view.member_records.get(&id)?.contact.address;
             (is_granted && self.peers.accepts_connections(id, address).await).then_some(id)
         };
         let others = self.other_voters(view);
@@ -96,7 +96,7 @@ impl Engine {
     }
 
     fn other_voters(&self, view: &View) -> impl Iterator<Item = MemberId> {
-        let members = view.seats.keys().copied();
+        let members = view.member_records.keys().copied();
         members.filter(|id| *id != self.id && view.is_voter(id))
     }
 

@@ -8,10 +8,10 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, AppendError, VoteRequest, VoteResponse};
 use ottla_storage::File;
 use ottla_storage::fs::write_all_at;
+use ottla_storage::lock::lock;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use uuid::Uuid;
-use ottla_storage::lock::lock;
 
 use super::Raft;
 use super::applier::{Snapshot, SnapshotFile};

@@ -25,7 +25,7 @@ use super::commits::HeardCommit;
 use super::disk::blocking;
 use super::peers::{Peers, unexpected};
 use crate::limits::PIECE_LEN;
-use crate::member::{Group, MemberId, Seat};
+use crate::member::{Group, MemberId, MemberRecord};
 use crate::message::{Candidacy, Message, Piece, Response};
 use crate::raft_types::{Companion, LogId, Types, Vote};
 use crate::store::log::weight;
@@ -55,10 +55,14 @@ pub(super) struct Client {
 impl RaftNetworkFactory<Types> for Network {
     type Network = Client;
 
-    async fn new_client(&mut self, id: MemberId, seat: &Seat) -> Client {
+    async fn new_client(&mut self, id: MemberId, member_record: &MemberRecord) -> Client {
         Client {
             peers: Arc::clone(&self.peers),
-            receiver: Arc::new((self.group.clone(), id, seat.contact.address.clone())),
+            receiver: Arc::new((
+                self.group.clone(),
+                id,
+                member_record.contact.address.clone(),
+            )),
             is_for_heartbeats: false,
             is_silent: Arc::clone(&self.is_silent),
             heard_commit: Arc::clone(&self.heard_commit),
@@ -66,10 +70,10 @@ impl RaftNetworkFactory<Types> for Network {
         }
     }
 
-    async fn new_heartbeat_client(&mut self, id: MemberId, seat: &Seat) -> Client {
+    async fn new_heartbeat_client(&mut self, id: MemberId, member_record: &MemberRecord) -> Client {
         Client {
             is_for_heartbeats: true,
-            ..self.new_client(id, seat).await
+            ..self.new_client(id, member_record).await
         }
     }
 }

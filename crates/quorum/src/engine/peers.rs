@@ -6,11 +6,11 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::time::Instant;
 use ottla_storage::lock::lock;
+use tokio::time::Instant;
 
 use crate::formation::report::{Answer, Report};
-use crate::member::{Group, MemberId, Peer, Seat};
+use crate::member::{Group, MemberId, MemberRecord, Peer};
 use crate::message::{Message, Request, Response};
 use crate::settings::Settings;
 use crate::transport::{CallError, ConnectError, Lane, Transport};
@@ -68,22 +68,22 @@ impl Peers {
     }
 
     /// Why the last message to a member has failed, unless one of its addresses works.
-    pub(crate) fn error_of(&self, id: MemberId, seat: &Seat) -> Option<String> {
-        self.last_failure(id, seat, |it| Some(it.error.to_string()))
+    pub(crate) fn error_of(&self, id: MemberId, member_record: &MemberRecord) -> Option<String> {
+        self.last_failure(id, member_record, |it| Some(it.error.to_string()))
     }
 
     /// The reason with which a member has refused the last message, unless one of its addresses works.
-    pub(crate) fn refusal_of(&self, id: MemberId, seat: &Seat) -> Option<String> {
-        self.last_failure(id, seat, |it| it.refusal.clone())
+    pub(crate) fn refusal_of(&self, id: MemberId, member_record: &MemberRecord) -> Option<String> {
+        self.last_failure(id, member_record, |it| it.refusal.clone())
     }
 
     fn last_failure(
         &self,
         id: MemberId,
-        seat: &Seat,
+        member_record: &MemberRecord,
         describe: fn(&Failure) -> Option<String>,
     ) -> Option<String> {
-        let address = self.choose_address(id, &seat.contact.address);
+        let address = self.choose_address(id, &member_record.contact.address);
         let failures = lock(&self.failures);
         describe(&failures[position(&failures, Some(id), &address)?])
     }

@@ -1,6 +1,6 @@
 //! How the leader changes the members.
 //!
-//! Every learner is meant to become a voter, so a new leader can continue from the members alone. A node gets a seat by
+//! Every learner is meant to become a voter, so a new leader can continue from the members alone. A node gets a member record by
 //! itself only as the successor of a silent member with its node id, and only if it has never been a voter. So the set
 //! of node ids changes only on request, and what was removed stays out.
 
@@ -12,7 +12,7 @@ use ottla_protocol::ids::BrokerId;
 use super::report::{Answer, Report};
 use super::view::View;
 use crate::limits::MAX_VOTERS;
-use crate::member::{MemberId, Seat};
+use crate::member::{MemberId, MemberRecord};
 use crate::quorum::ChangeError;
 
 /// One change of the members. Voters that it leaves out are no members afterwards.
@@ -21,7 +21,7 @@ pub(crate) struct Change {
     /// The voters after it.
     pub(crate) voters: BTreeSet<MemberId>,
     /// A new learner, or a member with a new contact.
-    pub(crate) seated: Option<(MemberId, Seat)>,
+    pub(crate) seated: Option<(MemberId, MemberRecord)>,
     /// Learners that leave.
     pub(crate) dismissed: BTreeSet<MemberId>,
 }
@@ -35,18 +35,18 @@ impl Change {
         }
     }
 
-    /// Seat a node with its current contact, instead of any other learner with its node id.
+    /// Member record a node with its current contact, instead of any other learner with its node id.
     fn seating(view: &View, report: &Report) -> Self {
         let node_id = report.id.node_id;
         let mut dismissed = view.learners_of(node_id);
         dismissed.remove(&report.id);
-        let seat = Seat {
+        let member_record = MemberRecord {
             contact: report.contact.clone(),
             is_founding: view.awaited().any(|id| id.node_id == node_id),
         };
         Self {
             voters: view.voters.clone(),
-            seated: Some((report.id, seat)),
+            seated: Some((report.id, member_record)),
             dismissed,
         }
     }
@@ -82,11 +82,11 @@ fn promotion(view: &View) -> Option<Change> {
 }
 
 fn admission(view: &View, greeting: &Report) -> Option<Change> {
-    let is_due = match view.seats.get(&greeting.id) {
-        Some(seat) => seat.contact != greeting.contact,
+    let is_due = match view.member_records.get(&greeting.id) {
+        Some(member_record) => member_record.contact != greeting.contact,
         None => {
             let has_node_id = |id: &&MemberId| id.node_id == greeting.id.node_id;
-            let mut namesakes = view.seats.keys().filter(has_node_id).peekable();
+            let mut namesakes = view.member_records.keys().filter(has_node_id).peekable();
             !greeting.joined()?.was_voter
                 && namesakes.peek().is_some()
                 && namesakes.all(|id| view.progress(id).is_silent)
@@ -104,14 +104,14 @@ fn check_ready(view: &View) -> Result<(), ChangeError> {
     }
 }
 
-/// Seat the node that has given `answer` as a learner. `own` is the report of the leader.
+/// Member record the node that has given `answer` as a learner. `own` is the report of the leader.
 pub(crate) fn addition(view: &View, own: &Report, answer: &Answer) -> Result<Change, ChangeError> {
     let peer = &answer.peer;
     check_ready(view)?;
     if view.voter(peer.node_id).is_some() {
         return Err(ChangeError::Duplicate(peer.node_id));
     }
-    let node_ids = view.seats.keys().map(|id| id.node_id);
+    let node_ids = view.member_records.keys().map(|id| id.node_id);
     if BTreeSet::from_iter(node_ids.chain([peer.node_id])).len() > MAX_VOTERS {
         return Err(ChangeError::TooMany);
     }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use super::report::{Answer, Report, Standing, reports, silent};
 use super::take_over;
-use crate::member::{Group, MemberId, Seat};
+use crate::member::{Group, MemberId, MemberRecord};
 use crate::problem::Problem;
 use crate::state_machine::Origin;
 
@@ -19,9 +19,9 @@ use crate::state_machine::Origin;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Start a group with these members, of which only this one votes until the others have caught up.
-    Found(BTreeMap<MemberId, Seat>),
+    Found(BTreeMap<MemberId, MemberRecord>),
     /// The same with the metadata log of Apache Kafka, after this epoch.
-    TakeOver(BTreeMap<MemberId, Seat>, u32),
+    TakeOver(BTreeMap<MemberId, MemberRecord>, u32),
     Join(Group),
     Wait(Problem),
     /// Stop, because only an operator can help.
@@ -58,14 +58,14 @@ pub(crate) fn next_step(own: &Report, answers: &[Answer]) -> Step {
     if let Some(problem) = disagreement(own, answers) {
         return Step::Wait(problem);
     }
-    let seat = |report: &Report| Seat {
+    let member_record = |report: &Report| MemberRecord {
         contact: report.contact.clone(),
         is_founding: true,
     };
-    let seats = all.iter().map(|it| (it.id, seat(it))).collect();
+    let member_records = all.iter().map(|it| (it.id, member_record(it))).collect();
     match take_over::founder(&all) {
         Some(Ok((founder, epoch))) if founder == own.id.node_id => {
-            return Step::TakeOver(seats, epoch);
+            return Step::TakeOver(member_records, epoch);
         }
         Some(Ok((founder, _))) => return Step::Wait(Problem::OtherFounder(founder)),
         Some(Err(reason)) => return Step::Refuse(reason),
@@ -87,7 +87,7 @@ pub(crate) fn next_step(own: &Report, answers: &[Answer]) -> Step {
     if founder != own.id.node_id {
         return Step::Wait(Problem::OtherFounder(founder));
     }
-    Step::Found(seats)
+    Step::Found(member_records)
 }
 
 /// Why the listed nodes, none of which has a group, cannot found one.

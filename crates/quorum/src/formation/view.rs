@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_protocol::ids::BrokerId;
 
-use crate::member::{MemberId, Peer, Seat};
+use crate::member::{MemberId, MemberRecord, Peer};
 
 /// A learner that lacks at most this many committed entries has caught up.
 const MAX_LAG: u64 = 16;
@@ -23,7 +23,7 @@ pub(crate) struct View {
     /// During a change, the voters before it. A majority of both sets is needed then.
     pub(crate) outgoing: Option<BTreeSet<MemberId>>,
     /// Voters and learners.
-    pub(crate) seats: BTreeMap<MemberId, Seat>,
+    pub(crate) member_records: BTreeMap<MemberId, MemberRecord>,
     /// The entry that has these members.
     pub(crate) members_index: Option<u64>,
     pub(crate) last_index: Option<u64>,
@@ -65,12 +65,16 @@ impl View {
     }
 
     pub(crate) fn learners(&self) -> impl Iterator<Item = MemberId> {
-        self.seats.keys().copied().filter(|id| !self.is_voter(id))
+        self.member_records
+            .keys()
+            .copied()
+            .filter(|id| !self.is_voter(id))
     }
 
     /// The learners without which the group is not complete.
     pub(crate) fn awaited(&self) -> impl Iterator<Item = MemberId> {
-        self.learners().filter(|id| self.seats[id].is_founding)
+        self.learners()
+            .filter(|id| self.member_records[id].is_founding)
     }
 
     /// The voter with this node id.
@@ -87,7 +91,7 @@ impl View {
     pub(crate) fn peer(&self, id: &MemberId) -> Option<Peer> {
         Some(Peer {
             node_id: id.node_id,
-            address: self.seats.get(id)?.contact.address.clone(),
+            address: self.member_records.get(id)?.contact.address.clone(),
         })
     }
 

@@ -378,7 +378,9 @@ pub(crate) fn weight(entry: &Entry) -> usize {
         Payload::Blank => OVERHEAD,
         Payload::Normal(proposal) => OVERHEAD + proposal.0.len(),
         Payload::Membership(members) => {
-            let contacts = members.nodes().map(|(_, seat)| &seat.contact);
+            let contacts = members
+                .nodes()
+                .map(|(_, member_record)| &member_record.contact);
             let lens = contacts.map(|contact| contact.address.len() + contact.details.len());
             lens.map(|len| 2 * OVERHEAD + len).sum::<usize>() + OVERHEAD
         }

@@ -132,7 +132,7 @@ fn a_removed_voter_returns_only_on_request_with_or_without_its_disk() {
     for is_wiped in [false, true] {
         let mut cluster = Cluster::formed(1, 3);
         assert_eq!(remove(&mut cluster, 3), Ok(()));
-        let mandate = cluster.state(1).mandate;
+        let leadership_token = cluster.state(1).leadership_token;
         match is_wiped {
             true => drop(cluster.wipe(3)),
             false => cluster.kill(3),
@@ -141,7 +141,7 @@ fn a_removed_voter_returns_only_on_request_with_or_without_its_disk() {
         cluster.run(seconds(10));
         wait_until_outside(&mut cluster, 3);
         cluster.settle(1..=2);
-        assert_eq!(cluster.state(1).mandate, mandate);
+        assert_eq!(cluster.state(1).leadership_token, leadership_token);
         assert_eq!(add(&mut cluster, 3), Ok(()));
         cluster.settle(1..=3);
     }

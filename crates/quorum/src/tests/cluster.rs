@@ -19,19 +19,22 @@ use ottla_storage::Fs;
 use ottla_storage::fs::OpenMode;
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::fs::fault::{Fault, FaultFs};
+use ottla_storage::lock::lock;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
-use ottla_storage::lock::lock;
 
 use super::ledger::{History, Invariant, Ledger, Promise, Signs};
 use super::{DIR, peer};
 use crate::message::{Message, Request, Response};
 use crate::store::Store;
-use crate::{CallError, ConnectError, Contact, Elections, Lane, Mandate, Peer, Phase, Problem, ProposeError, Quorum, Settings, StartError, State, Status, Transport};
+use crate::{
+    CallError, ConnectError, Contact, Elections, Lane, LeadershipToken, Peer, Phase, Problem,
+    ProposeError, Quorum, Settings, StartError, State, Status, Transport,
+};
 
 pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 const STEP: Duration = Duration::from_millis(20);
-/// Number of bytes at the start of an entry that hold the mandate and the node of its proposer.
+/// Number of bytes at the start of an entry that hold the leadership token and the node of its proposer.
 const PROPOSER_LEN: usize = 12;
 
 pub(super) fn seconds(count: u64) -> Duration {
@@ -121,7 +124,7 @@ pub(super) struct Cluster {
     pub(super) foreign: BTreeSet<String>,
     pub(super) loss_percent: u64,
     pub(super) max_delay: Duration,
-    /// The chance of a call in each step, on each node with a mandate.
+    /// The chance of a call in each step, on each node with a leadership token.
     pub(super) load_percent: u64,
     /// A planted fault: proposals count as acknowledged as soon as they are made.
     pub(super) answers_early: bool,
@@ -354,9 +357,9 @@ impl Cluster {
         voters.iter().map(|(id, _)| id.node_id.0).collect()
     }
 
-    /// The node with the latest mandate.
+    /// The node with the latest leadership token.
     pub(super) fn leader(&self) -> Option<i32> {
-        let of_node = |node| Some((self.state(node).mandate?.0, node));
+        let of_node = |node| Some((self.state(node).leadership_token?.0, node));
         let latest = self.running().into_iter().filter_map(of_node).max();
         latest.map(|(_, node)| node)
     }
@@ -419,11 +422,14 @@ impl Cluster {
     pub(super) fn propose(
         &mut self,
         node: i32,
-        mandate: Mandate,
+        leadership_token: LeadershipToken,
         padding: usize,
     ) -> Arc<Mutex<Option<Result<(), ProposeError>>>> {
         self.proposals += 1;
-        let (term, serial) = (mandate.0.to_be_bytes(), self.proposals.to_be_bytes());
+        let (term, serial) = (
+            leadership_token.0.to_be_bytes(),
+            self.proposals.to_be_bytes(),
+        );
         let parts = [&term[..], &node.to_be_bytes(), &serial, &vec![7; padding]];
         let entry = Bytes::from(parts.concat());
         let (history, is_early) = (Arc::clone(&self.history), self.answers_early);
@@ -431,7 +437,7 @@ impl Cluster {
         self.spawn(node, move |quorum| {
             Box::pin(async move {
                 let early = Bytes::copy_from_slice(&(signs.applied() as u64).to_be_bytes());
-                let proposed = quorum.propose(mandate, entry.clone());
+                let proposed = quorum.propose(leadership_token, entry.clone());
                 let result = match is_early {
                     true => {
                         (tokio::time::timeout(Duration::ZERO, proposed).await).unwrap_or(Ok(early))
@@ -456,13 +462,17 @@ impl Cluster {
         })
     }
 
-    /// Confirm a mandate, and check that the node then has what is acknowledged now.
-    pub(super) fn confirm(&self, node: i32, mandate: Mandate) -> Arc<Mutex<Option<bool>>> {
+    /// Confirm a leadership token, and check that the node then has what is acknowledged now.
+    pub(super) fn confirm(
+        &self,
+        node: i32,
+        leadership_token: LeadershipToken,
+    ) -> Arc<Mutex<Option<bool>>> {
         let (history, needed) = (Arc::clone(&self.history), self.history().acknowledged);
         let signs = Arc::clone(&self.process(node).signs);
         self.spawn(node, move |quorum| {
             Box::pin(async move {
-                let is_confirmed = quorum.confirm(mandate).await.is_ok();
+                let is_confirmed = quorum.confirm(leadership_token).await.is_ok();
                 let (mut history, found) = (lock(&history), signs.applied());
                 let text = || format!("node {node} has {found} of {needed} entries");
                 let holds = !is_confirmed || found >= needed;
@@ -477,7 +487,11 @@ impl Cluster {
     pub(super) fn commit(&mut self, padding: usize) {
         self.wait("a leader", |it| it.leader().is_some());
         let leader = self.leader().unwrap();
-        let result = self.propose(leader, self.state(leader).mandate.unwrap(), padding);
+        let result = self.propose(
+            leader,
+            self.state(leader).leadership_token.unwrap(),
+            padding,
+        );
         assert_eq!(self.finish(&result), Ok(()));
     }
 
@@ -499,13 +513,13 @@ impl Cluster {
         let due: Vec<_> = self.in_flight.extract_if(.., |it| it.0 <= now).collect();
         due.into_iter().for_each(|(_, packet)| self.deliver(packet));
         for node in self.running() {
-            // A paused leader gets calls too, and meets them with the mandate that it had.
+            // A paused leader gets calls too, and meets them with the leadership token that it had.
             if self.random.chance(self.load_percent)
-                && let Some(mandate) = self.state(node).mandate
+                && let Some(leadership_token) = self.state(node).leadership_token
             {
                 match self.random.below(300) as usize {
-                    padding @ 0..200 => drop(self.propose(node, mandate, padding)),
-                    _ => drop(self.confirm(node, mandate)),
+                    padding @ 0..200 => drop(self.propose(node, leadership_token, padding)),
+                    _ => drop(self.confirm(node, leadership_token)),
                 }
             }
             let process = self.process(node);
@@ -629,7 +643,7 @@ impl Cluster {
                 break;
             }
             let leader = self.leader().unwrap();
-            let result = self.propose(leader, self.state(leader).mandate.unwrap(), 0);
+            let result = self.propose(leader, self.state(leader).leadership_token.unwrap(), 0);
             has_settled = self.run_until(seconds(3), |it| {
                 let count = it.history().entries.len();
                 let has_all = |node: &i32| it.is_running(*node) && it.applied(*node) == count;
@@ -659,7 +673,7 @@ impl Cluster {
         }
         let proposers = (history.entries.iter()).filter_map(|entry| entry.get(..PROPOSER_LEN));
         let do_rise = proposers.is_sorted();
-        history.check(Invariant::MandatesRise, do_rise, String::new);
+        history.check(Invariant::LeadershipTokensRise, do_rise, String::new);
         let is_applied = |entry: &Bytes| history.entries.contains(entry);
         let holds = !history.refused.iter().any(is_applied);
         history.check(Invariant::RefusedIsNotApplied, holds, String::new);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_protocol::ids::BrokerId;
 
-use super::{group, member, peer, seat};
+use super::{group, member, member_record, peer};
 use crate::formation::changes::{addition, next_change, next_leader, removal};
 use crate::formation::founding::{Step, next_step};
 use crate::formation::report::{Answer, Joined, Report, Standing};
@@ -15,7 +15,7 @@ use crate::{CallError, ChangeError, Group, KafkaLog, MemberId, Origin, Problem};
 fn alone(node: i32, origin: Origin) -> Report {
     Report {
         id: member(node, 0),
-        contact: seat(node).contact,
+        contact: member_record(node).contact,
         listed: (1..=3).map(peer).collect(),
         standing: Standing::Alone(origin),
     }
@@ -77,7 +77,9 @@ fn all_nodes_agree_on_one_founder_or_on_none() {
                 step if has_two_clusters => panic!("{kinds:?}: {step:?}"),
                 Step::Wait(Problem::SeveralFounders(_)) if has_two_founders => {}
                 step if has_two_founders => panic!("{kinds:?}: {step:?}"),
-                Step::Found(seats) => assert_eq!((node, seats.len()), (founder, 3)),
+                Step::Found(member_records) => {
+                    assert_eq!((node, member_records.len()), (founder, 3))
+                }
                 step => {
                     assert_ne!(node, founder);
                     assert_eq!(step, Step::Wait(Problem::OtherFounder(BrokerId(founder))));
@@ -104,7 +106,7 @@ fn the_longest_log_of_kafka_is_taken_over_once_all_its_voters_have_brought_their
     let step =
         |own: &Report, others: [&Report; 2]| next_step(own, &others.map(|it| answer(it.clone())));
     let taken = step(&later, [&longer, &latest_vote]);
-    assert!(matches!(taken, Step::TakeOver(seats, 7) if seats.len() == 3));
+    assert!(matches!(taken, Step::TakeOver(member_records, 7) if member_records.len() == 3));
     let waiting = Step::Wait(Problem::OtherFounder(BrokerId(2)));
     assert_eq!(step(&longer, [&later, &latest_vote]), waiting);
     let refused = step(&later, [&longer, &empty(3)]);
@@ -165,7 +167,7 @@ fn view(voters: i32, learners: &[MemberId]) -> View {
     };
     View {
         is_leading: true,
-        seats: all().map(|id| (id, seat(id.node_id.0))).collect(),
+        member_records: all().map(|id| (id, member_record(id.node_id.0))).collect(),
         progress: all().map(|id| (id, progress)).collect(),
         members_index: Some(50),
         committed_index: Some(100),
@@ -192,7 +194,7 @@ fn only_a_new_node_with_the_id_of_a_silent_member_is_taken_in() {
     assert_eq!(next_change(&view, &greeting(member(4, 0), false)), None);
     let change = next_change(&view, &new).unwrap();
     assert_eq!(change.voters, view.voters);
-    assert_eq!(change.seated, Some((member(3, 1), seat(3))));
+    assert_eq!(change.seated, Some((member(3, 1), member_record(3))));
     view.members_index = Some(101);
     assert_eq!(next_change(&view, &new), None);
 }

@@ -8,13 +8,13 @@ use ottla_protocol::testing::seeds;
 
 use super::cluster::{Cluster, FETCH_TIMEOUT, seconds};
 use super::member;
-use crate::Mandate;
+use crate::LeadershipToken;
 use crate::message::{Candidacy, Message, Response};
 use crate::raft_types::Vote;
 
-fn mandate(cluster: &Cluster) -> (i32, Option<Mandate>) {
+fn leadership_token(cluster: &Cluster) -> (i32, Option<LeadershipToken>) {
     let leader = cluster.leader().unwrap();
-    (leader, cluster.state(leader).mandate)
+    (leader, cluster.state(leader).leadership_token)
 }
 
 fn replaced(cluster: &mut Cluster, old: i32) -> Duration {
@@ -29,7 +29,7 @@ fn a_killed_leader_is_replaced_without_waiting_for_its_silence() {
         for _ in 0..3 {
             let pause = cluster.random.below(400);
             cluster.run(Duration::from_millis(pause));
-            let (leader, _) = mandate(&cluster);
+            let (leader, _) = leadership_token(&cluster);
             cluster.kill(leader);
             let took = replaced(&mut cluster, leader);
             assert!(took <= Duration::from_millis(700), "seed {seed}: {took:?}");
@@ -43,7 +43,7 @@ fn a_killed_leader_is_replaced_without_waiting_for_its_silence() {
 fn a_leader_that_is_back_before_it_was_missed_is_not_waited_for() {
     let mut cluster = Cluster::formed(1, 3);
     cluster.run(seconds(1));
-    let (leader, _) = mandate(&cluster);
+    let (leader, _) = leadership_token(&cluster);
     cluster.kill(leader);
     cluster.start(leader);
     let took = cluster.wait("a leader", |it| it.leader().is_some());
@@ -73,12 +73,12 @@ fn a_leader_behind_a_firewall_is_replaced_and_stays_so() {
     for seed in seeds(3) {
         let mut cluster = Cluster::formed(seed, 3);
         cluster.load_percent = 10;
-        let (leader, _) = mandate(&cluster);
+        let (leader, _) = leadership_token(&cluster);
         cluster.firewalled.extend((1..=3).map(|it| (it, leader)));
         replaced(&mut cluster, leader);
-        let successor = mandate(&cluster);
+        let successor = leadership_token(&cluster);
         cluster.run(seconds(10));
-        assert_eq!(mandate(&cluster), successor);
+        assert_eq!(leadership_token(&cluster), successor);
         assert_eq!(cluster.state(leader).leader, None);
         cluster.firewalled.clear();
         cluster.settle(1..=3);
@@ -88,10 +88,10 @@ fn a_leader_behind_a_firewall_is_replaced_and_stays_so() {
 #[test]
 fn a_leader_that_accepts_no_new_connections_is_replaced_unless_nobody_does() {
     let mut cluster = Cluster::formed(1, 3);
-    let before = mandate(&cluster);
+    let before = leadership_token(&cluster);
     cluster.expired.extend(1..=3);
     cluster.run(seconds(15));
-    assert_eq!(mandate(&cluster), before);
+    assert_eq!(leadership_token(&cluster), before);
     cluster.expired.retain(|node| *node == before.0);
     assert!(replaced(&mut cluster, before.0) <= FETCH_TIMEOUT);
     cluster.settle(1..=3);
@@ -100,7 +100,7 @@ fn a_leader_that_accepts_no_new_connections_is_replaced_unless_nobody_does() {
 #[test]
 fn followers_that_miss_the_leader_one_at_a_time_change_nothing() {
     let mut cluster = Cluster::formed(1, 3);
-    let before = mandate(&cluster);
+    let before = leadership_token(&cluster);
     for follower in (1..=3).filter(|node| *node != before.0) {
         cluster.firewalled.insert((follower, before.0));
         cluster.run(seconds(8));
@@ -112,7 +112,7 @@ fn followers_that_miss_the_leader_one_at_a_time_change_nothing() {
     cluster.run(FETCH_TIMEOUT * 3 / 5);
     cluster.resume(before.0);
     cluster.run(seconds(5));
-    assert_eq!(mandate(&cluster), before);
+    assert_eq!(leadership_token(&cluster), before);
 }
 
 /// Whether `voter` votes for a candidate that has the same log and a higher id, and is `ahead` by so many terms.
@@ -157,10 +157,10 @@ fn a_restarted_follower_is_bound_by_a_lease_once_it_hears_its_leader() {
 fn a_lost_heartbeat_costs_no_election() {
     let mut cluster = Cluster::formed(1, 3);
     cluster.run(seconds(1));
-    let before = mandate(&cluster);
+    let before = leadership_token(&cluster);
     cluster.firewalled.extend((1..=3).map(|it| (before.0, it)));
     cluster.run(FETCH_TIMEOUT / 5);
     cluster.firewalled.clear();
     cluster.run(seconds(5));
-    assert_eq!(mandate(&cluster), before);
+    assert_eq!(leadership_token(&cluster), before);
 }

@@ -87,7 +87,7 @@ impl Run {
         let cluster = &self.cluster;
         for node in cluster.running() {
             let status = cluster.status(node);
-            let is_leader = status.state.mandate.is_some();
+            let is_leader = status.state.leadership_token.is_some();
             let holds = (status.group.is_none() || status.group == self.group)
                 && (!is_leader || cluster.voters(node) == self.voters);
             (cluster.history()).check(Invariant::SameQuorum, holds, || format!("{status:?}"));

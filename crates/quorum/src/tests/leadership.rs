@@ -1,4 +1,4 @@
-//! Mandates, proposals and snapshots in a cluster that is formed.
+//! Leadership tokens, proposals and snapshots in a cluster that is formed.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use super::DIR;
 use super::cluster::{Cluster, FETCH_TIMEOUT, seconds};
 use crate::limits::{MAX_ENTRY_LEN, PIECE_LEN};
 use crate::message::{Message, Piece, Response};
-use crate::{Elections, Mandate, Phase, Problem, ProposeError, TransferError, inspect};
+use crate::{Elections, LeadershipToken, Phase, Problem, ProposeError, TransferError, inspect};
 
-fn leader_with_mandate(cluster: &Cluster) -> (i32, Mandate) {
+fn leader_with_token(cluster: &Cluster) -> (i32, LeadershipToken) {
     let leader = cluster.leader().unwrap();
-    (leader, cluster.state(leader).mandate.unwrap())
+    (leader, cluster.state(leader).leadership_token.unwrap())
 }
 
 fn wait_for_other_leader(cluster: &mut Cluster, old: i32) -> Duration {
@@ -34,7 +34,7 @@ fn a_dead_leader_can_be_replaced_within_the_fetch_timeout() {
     cluster.settle(1..=3);
     let mut times = Vec::new();
     for _ in 0..5 {
-        let (leader, _) = leader_with_mandate(&cluster);
+        let (leader, _) = leader_with_token(&cluster);
         cluster.cut_power(leader);
         times.push(wait_for_other_leader(&mut cluster, leader));
         cluster.start(leader);
@@ -48,16 +48,18 @@ fn a_dead_leader_can_be_replaced_within_the_fetch_timeout() {
 #[test]
 fn an_isolated_leader_commits_nothing_confirms_nothing_and_resigns() {
     let mut cluster = Cluster::formed(1, 3);
-    let (leader, mandate) = leader_with_mandate(&cluster);
+    let (leader, leadership_token) = leader_with_token(&cluster);
     cluster.isolate(leader);
-    let proposed = cluster.propose(leader, mandate, 0);
-    let confirmed = cluster.confirm(leader, mandate);
-    let took = cluster.wait("it to resign", |it| it.state(leader).mandate.is_none());
+    let proposed = cluster.propose(leader, leadership_token, 0);
+    let confirmed = cluster.confirm(leader, leadership_token);
+    let took = cluster.wait("it to resign", |it| {
+        it.state(leader).leadership_token.is_none()
+    });
     assert!(took.abs_diff(FETCH_TIMEOUT * 3 / 2) <= FETCH_TIMEOUT / 5);
     assert_eq!(cluster.state(leader).leader, None);
     assert_eq!(cluster.finish(&proposed), Err(ProposeError::Unknown));
     assert!(!cluster.finish(&confirmed));
-    let late = cluster.propose(leader, mandate, 0);
+    let late = cluster.propose(leader, leadership_token, 0);
     assert_eq!(cluster.finish(&late), Err(ProposeError::NotLeader));
     cluster.commit(0);
     cluster.cut.clear();
@@ -68,13 +70,16 @@ fn an_isolated_leader_commits_nothing_confirms_nothing_and_resigns() {
 #[test]
 fn a_paused_leader_that_wakes_with_its_old_mandate_is_not_confirmed() {
     let mut cluster = Cluster::formed(1, 3);
-    let (leader, mandate) = leader_with_mandate(&cluster);
+    let (leader, leadership_token) = leader_with_token(&cluster);
     cluster.pause(leader);
     wait_for_other_leader(&mut cluster, leader);
     cluster.commit(0);
-    assert_eq!(cluster.state(leader).mandate, Some(mandate));
-    let confirmed = cluster.confirm(leader, mandate);
-    let proposed = cluster.propose(leader, mandate, 0);
+    assert_eq!(
+        cluster.state(leader).leadership_token,
+        Some(leadership_token)
+    );
+    let confirmed = cluster.confirm(leader, leadership_token);
+    let proposed = cluster.propose(leader, leadership_token, 0);
     cluster.resume(leader);
     assert!(!cluster.finish(&confirmed));
     assert!(cluster.finish(&proposed).is_err());
@@ -85,7 +90,7 @@ fn a_paused_leader_that_wakes_with_its_old_mandate_is_not_confirmed() {
 fn a_leader_that_can_send_but_not_receive_is_replaced() {
     let mut cluster = Cluster::formed(1, 3);
     cluster.load_percent = 20;
-    let (leader, _) = leader_with_mandate(&cluster);
+    let (leader, _) = leader_with_token(&cluster);
     cluster.cut.extend((1..=3).map(|other| (other, leader)));
     wait_for_other_leader(&mut cluster, leader);
     cluster.commit(0);
@@ -96,19 +101,19 @@ fn a_leader_that_can_send_but_not_receive_is_replaced() {
 #[test]
 fn a_leader_outlives_a_stall_of_more_than_half_the_fetch_timeout() {
     let mut cluster = Cluster::formed(1, 3);
-    let before = leader_with_mandate(&cluster);
+    let before = leader_with_token(&cluster);
     cluster.pause(before.0);
     cluster.run(FETCH_TIMEOUT * 3 / 5);
     cluster.resume(before.0);
     cluster.run(FETCH_TIMEOUT * 5);
-    assert_eq!(leader_with_mandate(&cluster), before);
+    assert_eq!(leader_with_token(&cluster), before);
 }
 
 #[test]
 fn a_transfer_to_a_voter_that_has_just_died_ends_with_a_leader() {
     for seed in 0..4 {
         let mut cluster = Cluster::formed(seed, 3);
-        let (leader, _) = leader_with_mandate(&cluster);
+        let (leader, _) = leader_with_token(&cluster);
         cluster.kill((leader + seed as i32 % 2) % 3 + 1);
         let _outcome = cluster.call(leader, |it| it.transfer_leadership());
         wait_for_other_leader(&mut cluster, leader);
@@ -119,7 +124,7 @@ fn a_transfer_to_a_voter_that_has_just_died_ends_with_a_leader() {
 #[test]
 fn a_follower_that_was_cut_off_does_not_disturb_the_leader() {
     let mut cluster = Cluster::formed(1, 3);
-    let (before, follower) = (leader_with_mandate(&cluster), cluster.follower());
+    let (before, follower) = (leader_with_token(&cluster), cluster.follower());
     cluster.isolate(follower);
     cluster.run(seconds(10));
     assert_eq!(cluster.state(follower).leader, None);
@@ -129,13 +134,13 @@ fn a_follower_that_was_cut_off_does_not_disturb_the_leader() {
     assert_eq!(progress.error.as_deref(), Some("no answer in time"));
     cluster.cut.clear();
     cluster.settle(1..=3);
-    assert_eq!(leader_with_mandate(&cluster), before);
+    assert_eq!(leader_with_token(&cluster), before);
 }
 
 #[test]
 fn leadership_is_transferred_at_once_to_a_voter_that_answers() {
     let mut cluster = Cluster::formed(1, 3);
-    let ((leader, mandate), dead) = (leader_with_mandate(&cluster), cluster.follower());
+    let ((leader, leadership_token), dead) = (leader_with_token(&cluster), cluster.follower());
     let transfer = |cluster: &mut Cluster, node| cluster.call(node, |it| it.transfer_leadership());
     assert_eq!(transfer(&mut cluster, dead), Err(TransferError::NotLeader));
     cluster.kill(dead);
@@ -144,7 +149,7 @@ fn leadership_is_transferred_at_once_to_a_voter_that_answers() {
     assert_eq!(transfer(&mut cluster, leader), Ok(BrokerId(heir)));
     cluster.commit(0);
     assert!(cluster.now - start < Duration::from_millis(500));
-    let late = cluster.propose(leader, mandate, 0);
+    let late = cluster.propose(leader, leadership_token, 0);
     assert_eq!(cluster.finish(&late), Err(ProposeError::NotLeader));
 
     let mut alone = Cluster::formed(1, 1);
@@ -155,7 +160,7 @@ fn leadership_is_transferred_at_once_to_a_voter_that_answers() {
 #[test]
 fn a_restarted_leader_does_not_get_its_old_mandate_back() {
     let mut cluster = Cluster::formed(1, 1);
-    let (_, old) = leader_with_mandate(&cluster);
+    let (_, old) = leader_with_token(&cluster);
     cluster.call(1, |quorum| quorum.stop());
     assert_eq!(cluster.state(1).phase, Phase::Stopped);
     cluster.kill(1);
@@ -168,9 +173,11 @@ fn a_restarted_leader_does_not_get_its_old_mandate_back() {
 #[test]
 fn an_entry_above_the_limit_is_refused() {
     let mut cluster = Cluster::formed(1, 1);
-    let (leader, mandate) = leader_with_mandate(&cluster);
+    let (leader, leadership_token) = leader_with_token(&cluster);
     let entry = vec![0; MAX_ENTRY_LEN + 1].into();
-    let result = cluster.call(leader, move |quorum| quorum.propose(mandate, entry));
+    let result = cluster.call(leader, move |quorum| {
+        quorum.propose(leadership_token, entry)
+    });
     assert_eq!(result, Err(ProposeError::TooLarge(MAX_ENTRY_LEN + 1)));
     cluster.settle([1]);
 }
@@ -178,7 +185,7 @@ fn an_entry_above_the_limit_is_refused() {
 #[test]
 fn a_follower_behind_the_purged_log_gets_a_snapshot_in_pieces_despite_losses() {
     let mut cluster = Cluster::formed(1, 3);
-    let ((leader, _), behind) = (leader_with_mandate(&cluster), cluster.follower());
+    let ((leader, _), behind) = (leader_with_token(&cluster), cluster.follower());
     cluster.kill(behind);
     cluster.commit(2 * PIECE_LEN + 1);
     let log = Path::new(DIR).join("raft/log");
@@ -198,9 +205,9 @@ fn a_follower_behind_the_purged_log_gets_a_snapshot_in_pieces_despite_losses() {
 #[test]
 fn a_snapshot_that_conflicts_with_the_log_removes_no_committed_entry_before_it_is_stored() {
     let mut cluster = Cluster::formed(1, 3);
-    let (founder, mandate) = leader_with_mandate(&cluster);
+    let (founder, leadership_token) = leader_with_token(&cluster);
     cluster.isolate(founder);
-    (0..5).for_each(|_| drop(cluster.propose(founder, mandate, 0)));
+    (0..5).for_each(|_| drop(cluster.propose(founder, leadership_token, 0)));
     cluster.run(seconds(1));
     assert_eq!(cluster.status(founder).snapshot_index, Some(0));
     cluster.kill(founder);
@@ -231,7 +238,7 @@ fn a_snapshot_that_conflicts_with_the_log_removes_no_committed_entry_before_it_i
 #[test]
 fn a_snapshot_that_ends_inside_the_log_leaves_the_entries_after_it() {
     let mut cluster = Cluster::formed(1, 3);
-    let ((leader, _), follower) = (leader_with_mandate(&cluster), cluster.follower());
+    let ((leader, _), follower) = (leader_with_token(&cluster), cluster.follower());
     cluster.call(leader, |it| Box::pin(async { it.request_snapshot() }));
     cluster.wait("a snapshot", |it| {
         it.status(leader).snapshot_index > Some(0)
@@ -286,9 +293,9 @@ fn a_snapshot_can_be_requested() {
 #[test]
 fn a_voter_with_a_full_disk_steps_aside_and_comes_back_when_there_is_room() {
     let mut cluster = Cluster::formed(1, 3);
-    let (leader, mandate) = leader_with_mandate(&cluster);
+    let (leader, leadership_token) = leader_with_token(&cluster);
     cluster.disk(leader).fail_at(0, u64::MAX);
-    let proposed = cluster.propose(leader, mandate, 100);
+    let proposed = cluster.propose(leader, leadership_token, 100);
     assert_eq!(cluster.finish(&proposed), Err(ProposeError::Unknown));
     let text = cluster.wait_for_problem(leader, |it| matches!(it, Problem::DiskFull(_)));
     assert!(text.starts_with("the voter waits for disk space"));
@@ -306,7 +313,7 @@ fn a_voter_with_a_full_disk_steps_aside_and_comes_back_when_there_is_room() {
 #[test]
 fn a_snapshot_that_cannot_be_written_does_not_stop_the_voter() {
     let mut cluster = Cluster::formed(1, 1);
-    let before = leader_with_mandate(&cluster);
+    let before = leader_with_token(&cluster);
     cluster.run(seconds(1));
     cluster.disk(1).fail_at(0, 1);
     cluster.call(1, |quorum| Box::pin(async { quorum.request_snapshot() }));
@@ -314,18 +321,18 @@ fn a_snapshot_that_cannot_be_written_does_not_stop_the_voter() {
     assert_eq!(cluster.status(1).snapshot_index, Some(0));
     cluster.commit(3000);
     cluster.wait("a snapshot", |it| it.status(1).snapshot_index > Some(0));
-    assert_eq!(leader_with_mandate(&cluster), before);
+    assert_eq!(leader_with_token(&cluster), before);
 }
 
 #[test]
 fn a_failed_sync_stops_the_voter_for_good_and_is_not_acknowledged() {
     let mut cluster = Cluster::formed(1, 3);
-    let ((leader, mandate), dead) = (leader_with_mandate(&cluster), cluster.follower());
+    let ((leader, leadership_token), dead) = (leader_with_token(&cluster), cluster.follower());
     let failing = 6 - leader - dead;
     cluster.kill(dead);
     cluster.run(seconds(1));
     cluster.disk(failing).fail_syncs(1);
-    let proposed = cluster.propose(leader, mandate, 0);
+    let proposed = cluster.propose(leader, leadership_token, 0);
     assert_eq!(cluster.finish(&proposed), Err(ProposeError::Unknown));
     cluster.run(seconds(5));
     cluster.wait_for_problem(failing, |it| matches!(it, Problem::Failed(_)));

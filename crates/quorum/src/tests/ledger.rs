@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use ottla_storage::fs::{OpenMode, read_small, read_up_to, remove_if_exists, write_atomically};
+use ottla_storage::lock::lock;
 use ottla_storage::{File, Fs};
 use uuid::Uuid;
-use ottla_storage::lock::lock;
 
 use crate::codec::{Codec, Kind, content, seal_with};
 use crate::member::MemberId;
@@ -34,7 +34,7 @@ pub(super) enum Invariant {
     /// A confirmed leader has all that was acknowledged before.
     NoStaleLeader,
     /// No entry of a leader follows one of a later leader.
-    MandatesRise,
+    LeadershipTokensRise,
     /// A member never forgets a vote that it has acknowledged.
     VotesAreKept,
     /// A member forgets an entry that it has acknowledged only if a later leader says so.

@@ -6,7 +6,7 @@ use ottla_protocol::testing::{Random, add_to_corpus, seeds};
 use uuid::Uuid;
 
 use super::cluster::Cluster;
-use super::{companion, entry, group, log_id, member, peer, seat};
+use super::{companion, entry, group, log_id, member, member_record, peer};
 use crate::codec::{Codec, DecodeError, checksum, content};
 use crate::formation::report::{Joined, Report, Standing};
 use crate::fuzzing;
@@ -54,7 +54,7 @@ fn request(message: Message) -> Bytes {
 fn samples() -> (Vec<Bytes>, Vec<Bytes>) {
     let report = Report {
         id: member(1, 0),
-        contact: seat(1).contact,
+        contact: member_record(1).contact,
         listed: vec![peer(1), peer(2)],
         standing: Standing::Joined(Joined {
             group: group("c", 1),
@@ -126,7 +126,7 @@ fn an_empty_set_of_voters_is_refused() {
     let id = member(1, 0);
     for (second, is_valid) in [(vec![id], true), (Vec::new(), false)] {
         let mut bytes = Vec::new();
-        (vec![vec![id], second], vec![(id, seat(1))]).put(&mut bytes);
+        (vec![vec![id], second], vec![(id, member_record(1))]).put(&mut bytes);
         assert_eq!(Membership::get(&mut bytes.into()).is_ok(), is_valid);
     }
 }

@@ -25,7 +25,10 @@ fn a_follower_catches_up_under_the_same_leader_by_entries_or_a_snapshot() {
     for padding in [0, 3000] {
         let mut cluster = Cluster::formed(1, 3);
         let (leader, follower) = (cluster.leader().unwrap(), cluster.follower());
-        let (mandate, older) = (cluster.state(leader).mandate, image(&cluster, follower));
+        let (leadership_token, older) = (
+            cluster.state(leader).leadership_token,
+            image(&cluster, follower),
+        );
         (0..3).for_each(|_| cluster.commit(padding));
         cluster.settle(1..=3);
         cluster.run(seconds(1));
@@ -34,7 +37,7 @@ fn a_follower_catches_up_under_the_same_leader_by_entries_or_a_snapshot() {
         let count = cluster.history().entries.len();
         cluster.wait("its entries", |it| it.applied(follower) == count);
         cluster.settle(1..=3);
-        assert_eq!(cluster.state(leader).mandate, mandate);
+        assert_eq!(cluster.state(leader).leadership_token, leadership_token);
     }
 }
 

@@ -9,12 +9,12 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use ottla_protocol::ids::BrokerId;
 use ottla_storage::OsFs;
+use ottla_storage::lock::lock;
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
-use ottla_storage::lock::lock;
 
 use super::ledger::{History, Ledger, Signs};
-use super::{peer, seat};
+use super::{member_record, peer};
 use crate::{CallError, Elections, Lane, Quorum, Settings, Transport};
 
 /// The voters by address, which call each other directly.
@@ -40,7 +40,7 @@ impl Voters {
     fn start(self: &Arc<Self>, node: i32, dir: &Path, history: &Arc<Mutex<History>>) -> Arc<Signs> {
         let settings = Settings {
             node_id: BrokerId(node),
-            contact: seat(node).contact,
+            contact: member_record(node).contact,
             voters: (1..=3).map(peer).collect(),
             dir: dir.join(node.to_string()),
             fetch_timeout: Duration::from_secs(1),
@@ -66,8 +66,8 @@ impl Voters {
         loop {
             let voters: Vec<_> = lock(&self.0).values().cloned().collect();
             for voter in voters {
-                if let Some(mandate) = voter.status().state.mandate
-                    && voter.propose(mandate, entry.clone()).await.is_ok()
+                if let Some(leadership_token) = voter.status().state.leadership_token
+                    && voter.propose(leadership_token, entry.clone()).await.is_ok()
                 {
                     return;
                 }

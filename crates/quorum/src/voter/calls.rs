@@ -7,19 +7,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use ottla_protocol::ids::BrokerId;
+use ottla_storage::lock::lock;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
-use ottla_storage::lock::lock;
 
 use super::Voter;
 use crate::engine::{Engine, Failure};
 use crate::formation::changes::{addition, next_leader, removal};
 use crate::formation::view::View;
 use crate::limits::MAX_ENTRY_LEN;
-use crate::member::{MemberId, Peer, Seat};
+use crate::member::{MemberId, MemberRecord, Peer};
 use crate::message::{Request, Response};
 use crate::quorum::{ChangeError, NotLeader, ProposeError, Quorum, TransferError};
-use crate::status::{Mandate, MemberStatus, Phase, State, Status};
+use crate::status::{LeadershipToken, MemberStatus, Phase, State, Status};
 
 impl Quorum for Voter {
     fn watch(&self) -> watch::Receiver<State> {
@@ -28,14 +28,15 @@ impl Quorum for Voter {
 
     fn status(&self) -> Status {
         let view = self.view();
-        let member = |(id, seat): (&MemberId, &Seat)| MemberStatus {
+        let member = |(id, member_record): (&MemberId, &MemberRecord)| MemberStatus {
             id: *id,
-            contact: seat.contact.clone(),
+            contact: member_record.contact.clone(),
             is_voter: view.is_voter(id),
             matched_index: view.progress(id).matched_index,
             last_heard: view.progress(id).last_heard,
             // A follower sends nothing, so what it remembers is old.
-            error: (self.peers.error_of(*id, seat)).filter(|_| view.progress.contains_key(id)),
+            error: (self.peers.error_of(*id, member_record))
+                .filter(|_| view.progress.contains_key(id)),
         };
         let group = lock(&self.local).0.group.clone();
         let state = self.state.borrow().clone();
@@ -50,18 +51,19 @@ impl Quorum for Voter {
             snapshot_index: view.snapshot_index,
             // After a start, only a leader can tell what is committed.
             is_changing: view.outgoing.is_some() || view.leader.is_some() && !view.is_settled(),
-            members: view.seats.iter().map(member).collect(),
+            members: view.member_records.iter().map(member).collect(),
         }
     }
 
     fn refusals(&self) -> Vec<(BrokerId, String)> {
         let view = self.view();
         let called = view
-            .seats
+            .member_records
             .iter()
             .filter(|(id, _)| view.progress.contains_key(id));
-        let refusals =
-            called.filter_map(|(id, seat)| Some((id.node_id, self.peers.refusal_of(*id, seat)?)));
+        let refusals = called.filter_map(|(id, member_record)| {
+            Some((id.node_id, self.peers.refusal_of(*id, member_record)?))
+        });
         refusals.collect()
     }
 
@@ -71,7 +73,7 @@ impl Quorum for Voter {
 
     fn propose(
         &self,
-        mandate: Mandate,
+        leadership_token: LeadershipToken,
         entry: Bytes,
     ) -> BoxFuture<'_, Result<Bytes, ProposeError>> {
         Box::pin(async move {
@@ -79,11 +81,13 @@ impl Quorum for Voter {
                 return Err(ProposeError::TooLarge(entry.len()));
             }
             loop {
-                let engine = self.engine_for(mandate).ok_or(ProposeError::NotLeader)?;
+                let engine = self
+                    .engine_for(leadership_token)
+                    .ok_or(ProposeError::NotLeader)?;
                 let result = tokio::select! {
                     biased;
-                    result = engine.write(mandate.0, entry.clone()) => result,
-                    () = self.until(|state| state.mandate != Some(mandate)) => Err(Failure::Unknown),
+                    result = engine.write(leadership_token.0, entry.clone()) => result,
+                    () = self.until(|state| state.leadership_token != Some(leadership_token)) => Err(Failure::Unknown),
                 };
                 match result {
                     Ok(answer) => return Ok(answer),
@@ -95,14 +99,14 @@ impl Quorum for Voter {
         })
     }
 
-    fn confirm(&self, mandate: Mandate) -> BoxFuture<'_, Result<(), NotLeader>> {
+    fn confirm(&self, leadership_token: LeadershipToken) -> BoxFuture<'_, Result<(), NotLeader>> {
         Box::pin(async move {
             loop {
-                let engine = self.engine_for(mandate).ok_or(NotLeader)?;
+                let engine = self.engine_for(leadership_token).ok_or(NotLeader)?;
                 let result = tokio::select! {
                     biased;
-                    result = engine.confirm(mandate.0) => result,
-                    () = self.until(|state| state.mandate != Some(mandate)) => return Err(NotLeader),
+                    result = engine.confirm(leadership_token.0) => result,
+                    () = self.until(|state| state.leadership_token != Some(leadership_token)) => return Err(NotLeader),
                 };
                 match result {
                     Ok(()) => return Ok(()),
@@ -120,7 +124,7 @@ impl Quorum for Voter {
             let successor = next_leader(&view, self.id).ok_or(TransferError::NoSuccessor)?;
             // If the successor fails, Raft would have this node stand again, although it is about to stop.
             let _aside = engine.stand_aside();
-            // In this order: if the future is dropped in between, there is no leader that holds on without a mandate.
+            // In this order: if the future is dropped in between, there is no leader that holds on without a leadership token.
             engine.transfer_to(successor).await;
             self.abdicated_term.store(view.term, Ordering::SeqCst);
             self.publish();
@@ -134,15 +138,15 @@ impl Quorum for Voter {
     fn add_voter(&self, peer: Peer, limit: Duration) -> BoxFuture<'_, Result<(), ChangeError>> {
         Box::pin(async move {
             let node_id = peer.node_id;
-            let mut is_seated = false;
+            let mut has_member_record = false;
             let added = async {
-                self.seat(peer).await?;
-                is_seated = true;
+                self.add_member_record(peer).await?;
+                has_member_record = true;
                 self.promotion_of(node_id).await
             };
             match timeout(limit, added).await {
                 Ok(result) => result,
-                Err(_) if !is_seated => Err(ChangeError::Unknown),
+                Err(_) if !has_member_record => Err(ChangeError::Unknown),
                 Err(_) => timeout(self.settings.resign_after(), self.give_up_on(node_id))
                     .await
                     .unwrap_or(Err(ChangeError::Unknown)),
@@ -191,9 +195,9 @@ impl Voter {
         let _ = self.state.subscribe().wait_for(holds).await;
     }
 
-    /// The engine, while the mandate lasts.
-    fn engine_for(&self, mandate: Mandate) -> Option<Arc<Engine>> {
-        let is_valid = self.state.borrow().mandate == Some(mandate);
+    /// The engine, while the leadership token lasts.
+    fn engine_for(&self, leadership_token: LeadershipToken) -> Option<Arc<Engine>> {
+        let is_valid = self.state.borrow().leadership_token == Some(leadership_token);
         self.engine().filter(|_| is_valid)
     }
 
@@ -205,7 +209,7 @@ impl Voter {
     }
 
     /// Make a node a learner. The driver promotes it.
-    async fn seat(&self, peer: Peer) -> Result<(), ChangeError> {
+    async fn add_member_record(&self, peer: Peer) -> Result<(), ChangeError> {
         let (_, view) = self.leading().ok_or(ChangeError::NotLeader)?;
         let own = self.report(&view);
         let answer = self.peers.greet(peer, &own).await;

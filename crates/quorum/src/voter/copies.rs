@@ -7,8 +7,8 @@ use std::io;
 use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
-use tokio::time::sleep;
 use ottla_storage::lock::lock;
+use tokio::time::sleep;
 
 use super::Voter;
 use crate::engine::disk::Disk;
@@ -23,7 +23,9 @@ impl Voter {
         let members = disk.run(|disk| disk.store()?.members()).await?;
         let members = members.unwrap_or_default();
         let own = self.report(&View::default());
-        let stored = members.get_node(&self.id).map(|seat| &seat.contact);
+        let stored = members
+            .get_node(&self.id)
+            .map(|member_record| &member_record.contact);
         let Some(stored) = stored.filter(|it| it.address != own.contact.address) else {
             return Ok(None);
         };
@@ -33,8 +35,8 @@ impl Voter {
             ..own.clone()
         };
         for is_last_attempt in [false, true] {
-            let at_stored = members.nodes().map(|(id, seat)| {
-                let (node_id, address) = (id.node_id, seat.contact.address.clone());
+            let at_stored = members.nodes().map(|(id, member_record)| {
+                let (node_id, address) = (id.node_id, member_record.contact.address.clone());
                 self.peers.greet(Peer { node_id, address }, &greeting)
             });
             let at_stored: Vec<_> = at_stored.collect();

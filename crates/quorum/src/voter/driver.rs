@@ -8,10 +8,10 @@ use std::sync::atomic::Ordering;
 
 use ottla_storage::Fs;
 use ottla_storage::fs::is_no_space;
+use ottla_storage::lock::lock;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
-use ottla_storage::lock::lock;
 
 use super::{StartError, Voter, open};
 use crate::engine::Engine;
@@ -20,7 +20,7 @@ use crate::formation::changes::next_change;
 use crate::formation::founding::{Step, next_step};
 use crate::formation::report::{Report, reports};
 use crate::limits::MAX_TEXT_LEN;
-use crate::member::{Group, MemberId, Peer, Seat};
+use crate::member::{Group, MemberId, MemberRecord, Peer};
 use crate::problem::Problem;
 use crate::raft_types::{Companion, LeaderId, LogId, SnapshotMeta, StoredMembership, sole_voter};
 use crate::status::Phase;
@@ -50,8 +50,9 @@ pub(super) async fn run(
                     end = voter.serve(&disk, &mut greeted) => Some(end.map_err(|error| disk.error_or(&error))),
                 };
                 let engine = lock(&voter.engine).take();
-                // The mandate ends now, however long the disk takes.
-                (voter.state).send_modify(|state| (state.leader, state.mandate) = (None, None));
+                // The leadership token ends now, however long the disk takes.
+                (voter.state)
+                    .send_modify(|state| (state.leader, state.leadership_token) = (None, None));
                 if let Some(engine) = engine {
                     engine.stop().await;
                 }
@@ -158,14 +159,16 @@ impl Voter {
             let answers = self.greet(&own, own.listed.clone()).await;
             let id = self.id;
             let group = match next_step(&own, &answers) {
-                Step::Found(seats) => {
+                Step::Found(member_records) => {
                     self.listen_for_former_quorum(&own).await;
-                    disk.run(move |disk| found(disk, id, seats)).await?
+                    disk.run(move |disk| found(disk, id, member_records))
+                        .await?
                 }
-                Step::TakeOver(seats, epoch) => {
+                Step::TakeOver(member_records, epoch) => {
                     disk.run(move |disk| disk.machine()?.take_over(epoch))
                         .await?;
-                    disk.run(move |disk| found(disk, id, seats)).await?
+                    disk.run(move |disk| found(disk, id, member_records))
+                        .await?
                 }
                 Step::Refuse(reason) => return Err(io::Error::other(reason)),
                 Step::Join(group) => disk.run(move |disk| join(disk, group)).await?,
@@ -194,12 +197,13 @@ impl Voter {
     async fn look_for_leader(&self, engine: &Engine) -> Infallible {
         loop {
             let view = engine.view();
-            let seat = view.seats.get(&self.id);
-            let has_moved = seat.is_some_and(|seat| seat.contact != self.settings.contact);
+            let member_record = view.member_records.get(&self.id);
+            let has_moved = member_record
+                .is_some_and(|member_record| member_record.contact != self.settings.contact);
             let mut answers = Vec::new();
             if view.leader.is_none() || has_moved {
                 let mut peers = BTreeSet::from_iter(self.settings.voters.clone());
-                peers.extend(view.seats.keys().filter_map(|id| view.peer(id)));
+                peers.extend(view.member_records.keys().filter_map(|id| view.peer(id)));
                 let own = self.report(&view);
                 peers.extend(
                     reports(&lock(&self.answers))
@@ -237,8 +241,8 @@ impl Voter {
                 .and_then(|greeting| next_change(&view, &greeting))
                 .or_else(|| next_change(&view, &own));
             let Some(change) = change else { continue };
-            if let Some((id, seat)) = &change.seated {
-                tracing::info!("taking in member {id} at {}", seat.contact.address);
+            if let Some((id, member_record)) = &change.seated {
+                tracing::info!("taking in member {id} at {}", member_record.contact.address);
             }
             // Whatever becomes of it, the next round decides from what is then.
             let _ = timeout(self.settings.resign_after(), engine.change(&view, change)).await;
@@ -267,7 +271,11 @@ impl Voter {
 }
 
 /// Start a group whose first entry is a snapshot, so that every other member begins with a copy of it.
-fn found(disk: &Parts, id: MemberId, seats: BTreeMap<MemberId, Seat>) -> io::Result<Group> {
+fn found(
+    disk: &Parts,
+    id: MemberId,
+    member_records: BTreeMap<MemberId, MemberRecord>,
+) -> io::Result<Group> {
     let founded = disk.machine()?.found()?;
     if founded.cluster_id.len() > MAX_TEXT_LEN {
         let text = format!("the cluster id has more than {MAX_TEXT_LEN} bytes");
@@ -282,7 +290,7 @@ fn found(disk: &Parts, id: MemberId, seats: BTreeMap<MemberId, Seat>) -> io::Res
         name: founded.snapshot,
         meta: SnapshotMeta {
             last_log_id,
-            last_membership: StoredMembership::new(last_log_id, sole_voter(id, seats)),
+            last_membership: StoredMembership::new(last_log_id, sole_voter(id, member_records)),
         },
     };
     let group = Group {

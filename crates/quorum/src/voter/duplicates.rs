@@ -28,8 +28,13 @@ struct Duplicate {
 impl Duplicates {
     pub(super) fn note(&mut self, view: &View, greeting: &Report, now: Instant) {
         let node_id = greeting.id.node_id;
-        let mut namesakes = view.seats.keys().filter(|id| id.node_id == node_id);
-        if view.seats.contains_key(&greeting.id) || !namesakes.any(|id| view.is_answering(id)) {
+        let mut namesakes = view
+            .member_records
+            .keys()
+            .filter(|id| id.node_id == node_id);
+        if view.member_records.contains_key(&greeting.id)
+            || !namesakes.any(|id| view.is_answering(id))
+        {
             return;
         }
         self.0.retain(|_, it| now < it.last + PERIOD);

@@ -35,7 +35,7 @@ impl Voter {
         let is_foreign = own
             .group()
             .is_none_or(|it| it.cluster_id != group.cluster_id);
-        if lists_itself && is_foreign && view.seats.len() <= 1 {
+        if lists_itself && is_foreign && view.member_records.len() <= 1 {
             self.former_cluster
                 .send_replace(Some(group.cluster_id.clone()));
         }

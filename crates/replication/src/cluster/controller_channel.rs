@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::{ClientConfig, ClientError, Connection, Errand};
 use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use ottla_client::{ClientConfig, ClientError, Connection, Errand};
 
 use super::leader::Leader;
 

@@ -9,21 +9,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
-use ottla_protocol::messages::FetchRequest;
-use ottla_protocol::record::batch::BatchHeader;
-use tokio::time::{sleep, timeout};
 use ottla_client::{ClientConfig, ClientError, Connection};
 use ottla_config::{BrokerConfig, Endpoint};
+use ottla_controller::voter::applied::Applied;
 use ottla_metadata::image::{MetadataImage, MetadataProvenance};
 use ottla_metadata::loader::MetadataLoader;
 use ottla_metadata::raft_batch;
 use ottla_metadata::raft_batch::Content;
 use ottla_metadata::record::control::ControlRecord;
 use ottla_metadata::snapshot::SnapshotId;
-use ottla_controller::voter::applied::Applied;
+use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use ottla_protocol::messages::FetchRequest;
+use ottla_protocol::record::batch::BatchHeader;
+use tokio::time::{sleep, timeout};
 
-use super::fetch::{FETCH, FETCH_SNAPSHOT, Fetched, Piece, Position, Reader, read_fetch, read_snapshot};
+use super::fetch::{
+    FETCH, FETCH_SNAPSHOT, Fetched, Piece, Position, Reader, read_fetch, read_snapshot,
+};
 use super::leader::{LeaderFinder, Named, Verdict};
 
 /// The pause after an attempt that has brought nothing.

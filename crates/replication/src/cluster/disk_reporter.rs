@@ -1,10 +1,10 @@
-//! Sends a broker's reports to a controller that heals (`metadata/healing.rs`).
+//! Sends a broker's reports to a controller that heals (`controller/healing.rs`).
 
 use std::time::Duration;
 
+use ottla_client::ClientError;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_disks::{OttlaDisksRequest, OttlaDisksResponse};
-use ottla_client::ClientError;
 
 use super::controller_channel::ControllerChannel;
 

@@ -4,12 +4,12 @@
 use std::net::IpAddr;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use ottla_protocol::api::{DecodeError, EncodeError, PREFIX_LEN, decode_response, encode_request};
-use ottla_protocol::kafka_protocol::protocol::{Encodable, Request, StrBytes};
-use ottla_protocol::messages::{DefaultPrincipalData, EnvelopeRequest};
 use ottla_client::ClientError;
 use ottla_metadata::controller_client::Requester;
 use ottla_metadata::group_acls::GROUPS_TAG;
+use ottla_protocol::api::{DecodeError, EncodeError, PREFIX_LEN, decode_response, encode_request};
+use ottla_protocol::kafka_protocol::protocol::{Encodable, Request, StrBytes};
+use ottla_protocol::messages::{DefaultPrincipalData, EnvelopeRequest};
 
 /// Version of `DefaultPrincipalData`.
 const PRINCIPAL_VERSION: i16 = 0;

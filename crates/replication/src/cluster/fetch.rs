@@ -2,16 +2,20 @@
 //! (`KafkaRaftClient.buildFetchRequest`, `handleFetchResponse`).
 
 use bytes::Bytes;
-use ottla_protocol::{ResponseError, messages};
+use ottla_config::Endpoint;
+use ottla_config::topic_name::CLUSTER_METADATA;
+use ottla_metadata::snapshot::SnapshotId;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicId};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
-use ottla_protocol::messages::fetch_snapshot_request::{PartitionSnapshot, SnapshotId as RequestedSnapshot, TopicSnapshot};
-use ottla_protocol::messages::{FetchRequest, FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse, TopicName};
+use ottla_protocol::messages::fetch_snapshot_request::{
+    PartitionSnapshot, SnapshotId as RequestedSnapshot, TopicSnapshot,
+};
+use ottla_protocol::messages::{
+    FetchRequest, FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse, TopicName,
+};
+use ottla_protocol::{ResponseError, messages};
 use uuid::Uuid;
-use ottla_config::Endpoint;
-use ottla_metadata::snapshot::SnapshotId;
-use ottla_config::topic_name::CLUSTER_METADATA;
 
 use super::leader::Named;
 

@@ -9,9 +9,9 @@
 
 use std::collections::BTreeMap;
 
+use ottla_config::Endpoint;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch};
-use ottla_config::Endpoint;
 
 /// The active controller.
 #[derive(Clone, Debug, PartialEq, Eq)]

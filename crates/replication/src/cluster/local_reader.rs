@@ -9,22 +9,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::ids::Offset;
-use ottla_storage::backup::MetadataLogFiles;
-use tokio::runtime::Handle;
-use tokio::sync::watch;
-use tokio::time::sleep;
-use ottla_runtime::computation::spawn;
 use ottla_config::Endpoint;
-use ottla_metadata::cache::MetadataCache;
 use ottla_controller::server::{ControllerServer, observed};
+use ottla_controller::voter::applied::Applied;
+use ottla_controller::voter::leadership::Leadership;
+use ottla_metadata::cache::MetadataCache;
 use ottla_metadata::delta::MetadataDelta;
 use ottla_metadata::error::MetadataError;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::metadata_publisher::MetadataPublisher;
-use ottla_controller::voter::applied::Applied;
-use ottla_controller::voter::leadership::Leadership;
+use ottla_protocol::ids::Offset;
+use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::Shutdown;
+use ottla_storage::backup::MetadataLogFiles;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::sleep;
 
 use super::detour::{Detour, Route};
 use super::leader::Leader;

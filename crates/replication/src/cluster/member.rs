@@ -5,38 +5,40 @@
 //! the broker asks to be unfenced.
 
 use std::collections::BTreeMap;
-use std::{fmt, panic, thread};
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
+use std::{fmt, panic, thread};
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::declared::ottla_presence::OttlaPresenceRequest;
-use ottla_protocol::ids::{BrokerId, Offset};
-use ottla_protocol::messages::{BrokerRegistrationRequest, DescribeClusterRequest, DescribeClusterResponse};
-use ottla_storage::backup::MetadataLogFiles;
-use ottla_storage::fs::Fs;
-use tokio::sync::{mpsc, watch};
-use tokio::time::sleep;
 use ottla_client::{ClientConfig, ClientError, Connection, check};
-use ottla_runtime::clock::Clock;
-use ottla_runtime::computation::spawn;
 use ottla_config::{BrokerConfig, Endpoint, SecurityProtocol};
-use ottla_storage::lock::lock;
+use ottla_controller::raft_log::{FollowedLog, LogReplay, MetadataLogConfig, MetadataLogError};
+use ottla_controller::server::ControllerServer;
 use ottla_metadata::broker_epoch::BrokerEpoch;
 use ottla_metadata::cache::MetadataCache;
 use ottla_metadata::controller_client::ControllerCall;
-use ottla_controller::server::ControllerServer;
 use ottla_metadata::error::MetadataError;
 use ottla_metadata::image::{ConfigResource, MetadataImage};
 use ottla_metadata::metadata_publisher::MetadataPublisher;
 use ottla_metadata::quorum::Identity;
-use ottla_controller::raft_log::{FollowedLog, LogReplay, MetadataLogConfig, MetadataLogError};
 use ottla_metadata::record::MetadataRecord;
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_presence::OttlaPresenceRequest;
+use ottla_protocol::ids::{BrokerId, Offset};
+use ottla_protocol::messages::{
+    BrokerRegistrationRequest, DescribeClusterRequest, DescribeClusterResponse,
+};
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::Shutdown;
+use ottla_storage::backup::MetadataLogFiles;
+use ottla_storage::fs::Fs;
+use ottla_storage::lock::lock;
 use ottla_telemetry::Health;
+use tokio::sync::{mpsc, watch};
+use tokio::time::sleep;
 
 use super::controller_channel::ControllerChannel;
 use super::detour::Route;
@@ -44,14 +46,14 @@ use super::disk_reporter::DiskReporter;
 use super::fetch::Reader;
 use super::lifecycle::manager;
 use super::lifecycle::manager::{LifecycleManager, ReadDirectories};
+use super::liveness::ReadLogs;
 use super::local_reader::LocalReader;
-use super::{observer, presence};
 use super::observer::Observer;
-use super::presence::ReadLogs;
 use super::reader::MetadataReader;
 use super::registration_tracker::RegistrationTracker;
 use super::remote_controller::RemoteController;
 use super::status::MemberStatus;
+use super::{liveness, observer};
 
 /// The pause between two attempts to learn the cluster id.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -255,7 +257,7 @@ impl ClusterMember {
         let epoch = BrokerEpoch::default();
         let ms = |ms: i32| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
         let logs = Arc::default();
-        let presence = presence::Sender {
+        let liveness = liveness::Sender {
             request: OttlaPresenceRequest {
                 broker_id: config.node_id(),
                 incarnation_id: joining.registration.incarnation_id,
@@ -268,8 +270,8 @@ impl ClusterMember {
             logs: Arc::clone(&logs),
         };
         let lifecycle = LifecycleManager::start(manager::Dependencies {
-            own_features: presence::own_features(config),
-            _presence: presence.start().map_err(MetadataError::Thread)?,
+            own_features: liveness::own_features(config),
+            _liveness: liveness.start().map_err(MetadataError::Thread)?,
             channel: channel(),
             registration: joining.registration,
             epoch: epoch.clone(),

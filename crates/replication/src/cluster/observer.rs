@@ -8,29 +8,31 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::Offset;
-use ottla_protocol::messages::{BrokerRegistrationRequest, FetchRequest};
-use ottla_storage::AppendError;
-use ottla_storage::backup::MetadataLogFiles;
-use tokio::runtime::Handle;
-use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
 use ottla_client::{ClientConfig, ClientError, Connection};
-use ottla_runtime::clock::Clock;
-use ottla_runtime::computation::spawn;
 use ottla_config::{BrokerConfig, Endpoint};
+use ottla_controller::raft_log::{FollowedLog, MetadataLogError};
 use ottla_metadata::cache::{MetadataCache, ObservedQuorum};
 use ottla_metadata::error::MetadataError;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::loader::MetadataLoader;
 use ottla_metadata::metadata_publisher::MetadataPublisher;
-use ottla_controller::raft_log::{FollowedLog, MetadataLogError};
 use ottla_metadata::snapshot::SnapshotId;
 use ottla_metadata::snapshot::download::SnapshotDownload;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::Offset;
+use ottla_protocol::messages::{BrokerRegistrationRequest, FetchRequest};
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::Shutdown;
+use ottla_storage::AppendError;
+use ottla_storage::backup::MetadataLogFiles;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
-use super::fetch::{FETCH, FETCH_SNAPSHOT, Fetched, Piece, Position, Reader, read_fetch, read_snapshot};
+use super::fetch::{
+    FETCH, FETCH_SNAPSHOT, Fetched, Piece, Position, Reader, read_fetch, read_snapshot,
+};
 use super::leader::{Leader, LeaderFinder, Named, Verdict};
 use super::reader::MetadataReader;
 use super::status::MemberStatus;

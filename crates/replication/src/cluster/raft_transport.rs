@@ -10,16 +10,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use ottla_client::{ClientConfig, ClientError, Connection};
+use ottla_config::Endpoint;
+use ottla_controller::voter::counters::VoterCounters;
 use ottla_protocol::declared::ottla_raft::OttlaRaftRequest;
 use ottla_protocol::schema::Blob;
 use ottla_quorum::{CallError, ConnectError, Lane, Transport};
+use ottla_runtime::computation::spawn;
+use ottla_storage::lock::lock;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, sleep};
-use ottla_client::{ClientConfig, ClientError, Connection};
-use ottla_runtime::computation::spawn;
-use ottla_config::Endpoint;
-use ottla_storage::lock::lock;
-use ottla_controller::voter::counters::VoterCounters;
 
 /// Maximum number of connections of one lane to one address.
 const CONNECTIONS: usize = 3;

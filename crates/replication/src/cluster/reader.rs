@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use ottla_storage::backup::MetadataLogFiles;
 use ottla_metadata::cache::MetadataCache;
 use ottla_metadata::error::MetadataError;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::metadata_publisher::MetadataPublisher;
 use ottla_runtime::shutdown::Shutdown;
+use ottla_storage::backup::MetadataLogFiles;
 
 /// Reads the committed metadata on a thread that may block. A broker that starts calls [`Self::catch_up`] first, which only
 /// builds the image; once its parts exist, they get it by [`Self::publish_first`], and later changes by [`Self::run`].

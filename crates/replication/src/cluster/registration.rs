@@ -3,10 +3,10 @@
 //! They respond with an error code only. Which feature is the reason follows from the metadata, which a broker reads
 //! before it is registered.
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_metadata::image::FeaturesImage;
 use ottla_metadata::record::{METADATA_VERSION_FEATURE, MetadataVersion};
+use ottla_protocol::ResponseError;
+use ottla_protocol::messages::BrokerRegistrationRequest;
 
 /// Explain the refusal of `request` in one line. `finalized` has the levels of the cluster as far as they are known.
 pub(super) fn explain(

@@ -9,11 +9,11 @@
 use std::sync::Arc;
 
 use ottla_config::key_name;
-use ottla_protocol::ids::BrokerId;
 use ottla_metadata::delta::MetadataDelta;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::metadata_publisher::MetadataPublisher;
 use ottla_metadata::record::MetadataVersion;
+use ottla_protocol::ids::BrokerId;
 
 use super::lifecycle::manager::LifecycleManager;
 
@@ -58,7 +58,9 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use ottla_metadata::record::{FeatureLevelRecord, METADATA_VERSION_FEATURE, RegisterBrokerRecord};
+    use ottla_metadata::record::{
+        FeatureLevelRecord, METADATA_VERSION_FEATURE, RegisterBrokerRecord,
+    };
 
     #[test]
     fn directories_are_missing_from_the_level_on_that_needs_them() {

@@ -9,21 +9,25 @@ use std::sync::atomic::{AtomicI16, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_client::{ClientError, Connection};
+use ottla_config::mirror_topic::SOURCE;
+use ottla_metadata::api_error::ApiError;
+use ottla_metadata::cache::MetadataCache;
+use ottla_metadata::controller_client::{
+    ControllerCall, ControllerRequest, ControllerResponse, Requester,
+};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::kafka_protocol::protocol::Request;
-use ottla_protocol::messages::{CreateTopicsResponse, DescribeQuorumResponse, EnvelopeRequest, EnvelopeResponse};
-use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
-use ottla_client::{ClientError, Connection};
+use ottla_protocol::messages::{
+    CreateTopicsResponse, DescribeQuorumResponse, EnvelopeRequest, EnvelopeResponse,
+};
 use ottla_runtime::clock::Clock;
 use ottla_runtime::computation::spawn;
-use ottla_config::mirror_topic::SOURCE;
-use ottla_metadata::cache::MetadataCache;
-use ottla_metadata::api_error::ApiError;
-use ottla_metadata::controller_client::{ControllerCall, ControllerRequest, ControllerResponse, Requester};
 use ottla_runtime::shutdown::Shutdown;
 use ottla_telemetry::log::Repeats;
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
 
 use super::controller_channel::ControllerChannel;
 use super::envelope;

@@ -3,8 +3,8 @@
 use std::sync::Mutex;
 
 use arc_swap::ArcSwap;
-use ottla_storage::lock::lock;
 use ottla_metadata::image::FeaturesImage;
+use ottla_storage::lock::lock;
 
 use super::lifecycle::Phase;
 

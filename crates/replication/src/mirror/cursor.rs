@@ -8,14 +8,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
-use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_client::mirror::batches;
 use ottla_client::mirror::batches::{Batch, Unusable};
 use ottla_client::mirror::comparison::equal_records;
 use ottla_partition::NotAppended;
 use ottla_partition::pending_commits::PendingCommits;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use ottla_protocol::messages::fetch_response::PartitionData;
 
 use super::open_transactions::{abort_markers, open_producers};
 use super::progress::{Condition, LedPartition, Stop};

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use ottla_client::Brokers;
-use ottla_runtime::clock::Clock;
 use ottla_config::mirror_topic::Mirror;
 use ottla_coordinator::group::coordinator::GroupCoordinator;
 use ottla_coordinator::group::lag::Leaders;
 use ottla_coordinator::share::coordinator::ShareCoordinator;
+use ottla_coordinator::share_partition::share_partition_manager::SharePartitionManager;
 use ottla_metadata::service::MetadataService;
 use ottla_partition::manager::PartitionManager;
 use ottla_partition::topic::Topic;
-use ottla_coordinator::share_partition::share_partition_manager::SharePartitionManager;
+use ottla_runtime::clock::Clock;
 use ottla_runtime::shutdown::Shutdown;
 
 pub struct Dependencies {

@@ -4,17 +4,19 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::{OffsetSpec, topic_name};
+use ottla_partition::follower::LogPosition;
+use ottla_partition::pending_commits::PendingCommits;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla_protocol::messages::{BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, TopicName};
-use uuid::Uuid;
-use ottla_client::{OffsetSpec, topic_name};
+use ottla_protocol::messages::{
+    BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, TopicName,
+};
 use ottla_runtime::clock::Clock;
 use ottla_runtime::computation::in_order::InOrder;
-use ottla_partition::follower::LogPosition;
-use ottla_partition::pending_commits::PendingCommits;
+use uuid::Uuid;
 
 use super::cursor::{Cursor, Intake};
 use super::progress::LedPartition;

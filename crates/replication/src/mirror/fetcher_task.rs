@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::ids::Offset;
-use ottla_protocol::messages::{BrokerId, FetchResponse};
-use tokio::sync::watch;
-use tokio::time::sleep;
 use ottla_client::mirror::source_topic::describe_if_offered;
 use ottla_client::{ClientError, Connection, OffsetQuery, OffsetSpec, configs};
+use ottla_partition::pending_commits::PendingCommits;
+use ottla_protocol::ids::Offset;
+use ottla_protocol::messages::{BrokerId, FetchResponse};
 use ottla_runtime::computation::in_order::InOrder;
 use ottla_runtime::computation::spawn;
-use ottla_partition::pending_commits::PendingCommits;
+use tokio::sync::watch;
+use tokio::time::sleep;
 
 use super::dependencies::Dependencies;
 use super::fetcher::{Assigned, Fetcher, Handled, PERIOD};

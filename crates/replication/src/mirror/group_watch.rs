@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use ottla_protocol::declared::ottla_mirror::MirrorSync;
 use ottla_client::mirror::group_mismatch::Mismatch;
 use ottla_client::mirror::source_group::GroupOffsets;
+use ottla_protocol::declared::ottla_mirror::MirrorSync;
 
 /// A group counts as active for this long after its offsets have moved.
 const ACTIVE: Duration = Duration::from_secs(60);

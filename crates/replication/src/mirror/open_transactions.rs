@@ -6,12 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::ids::{ProducerId, Timestamp};
-use ottla_protocol::record::{EndTxnMarker, ValidBatch};
 use ottla_client::mirror::batches::is_mirrored;
-use ottla_runtime::computation::spawn;
 use ottla_partition::Partition;
 use ottla_partition::manager::PartitionManager;
+use ottla_protocol::ids::{ProducerId, Timestamp};
+use ottla_protocol::record::{EndTxnMarker, ValidBatch};
+use ottla_runtime::computation::spawn;
 
 use super::dependencies::Dependencies;
 

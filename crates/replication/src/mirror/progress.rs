@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId, Timestamp};
 use ottla_client::mirror::batches::ProducerIds;
 use ottla_config::mirror_topic::{Mirror, Origin};
-use ottla_storage::lock::lock;
 use ottla_partition::Partition;
+use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId, Timestamp};
+use ottla_storage::lock::lock;
 use ottla_telemetry::TopicCounters;
 
 /// Why a partition could no longer be an exact copy. The cause is checked again and again, so a stop ends by itself if
@@ -156,7 +156,7 @@ impl LedPartition {
             leader_epoch: partition.leader_epoch(),
             led_since: now,
             origin: mirror.origin.clone(),
-            producer_ids: ProducerIds::of_cluster(&mirror.origin.cluster_id),
+            producer_ids: ProducerIds::for_cluster(&mirror.origin.cluster_id),
             counters: Arc::clone(counters),
             progress: Mutex::new(progress),
         }

@@ -3,14 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_protocol::declared::ottla_mirror::{MirrorPartition, MirrorSource, MirrorTopic, OttlaMirrorResponse};
+use ottla_client::mirror::state::{
+    COPYING, Lag, STARTING, STOPPED, WAITING, state_name, unconfigured,
+};
+use ottla_partition::Partition;
+use ottla_protocol::declared::ottla_mirror::{
+    MirrorPartition, MirrorSource, MirrorTopic, OttlaMirrorResponse,
+};
 use ottla_protocol::ids::Timestamp;
 use ottla_runtime::computation::in_order::InOrder;
 use ottla_storage::lock::lock;
-use ottla_partition::Partition;
 use ottla_telemetry::Page;
 use ottla_telemetry::catalogue::Name;
-use ottla_client::mirror::state::{COPYING, STARTING, WAITING, STOPPED, state_name, unconfigured, Lag};
 
 use super::dependencies::Dependencies;
 use super::progress::{Condition, Progress};
@@ -23,11 +27,7 @@ const SILENT_MS: i64 = 10_000;
 /// A waiting partition gives a warning once it is this far behind, ms.
 const WARNING_MS: i64 = 30_000;
 
-
-
-
-
-pub(super) fn of(
+pub(super) fn mirror_response(
     broker: &Dependencies,
     sources: &BTreeMap<String, Arc<Source>>,
 ) -> OttlaMirrorResponse {
@@ -182,7 +182,7 @@ pub(super) fn write_metrics(report: &OttlaMirrorResponse, max_topics: usize, pag
         )
     });
     for (labels, partitions) in series.grouped() {
-        let lag = Lag::of(partitions.into_iter().flatten());
+        let lag = Lag::from_partitions(partitions.into_iter().flatten());
         page.signed(Name::MirrorLagRecords, &labels, lag.records);
         page.float(Name::MirrorLagSeconds, &labels, lag.ms as f64 / 1000.0);
     }

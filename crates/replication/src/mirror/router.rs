@@ -5,21 +5,21 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::is_unknown;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use ottla_protocol::messages::{BrokerId, MetadataResponse};
-use tokio::sync::watch;
-use ottla_client::is_unknown;
 use ottla_runtime::computation::spawn;
+use tokio::sync::watch;
 
-use super::{catch_up, fetcher_task};
 use super::dependencies::Dependencies;
 use super::fetcher::{Assigned, PERIOD};
 use super::fetcher_task::FetcherId;
 use super::progress::{LedPartition, Stop};
 use super::source::Source;
 use super::sync::topics::store_partition_lists;
+use super::{catch_up, fetcher_task};
 
 /// The source's metadata is at most this old.
 const MAX_AGE: Duration = Duration::from_secs(5);
@@ -39,7 +39,7 @@ struct Layout {
 }
 
 impl Layout {
-    fn of(metadata: MetadataResponse) -> Self {
+    fn from_metadata(metadata: MetadataResponse) -> Self {
         let topics = metadata.topics.into_iter().map(|mut topic| {
             topic.partitions.sort_by_key(|it| it.partition_index);
             (topic.name.take().unwrap_or_default().to_string(), topic)
@@ -164,7 +164,7 @@ impl Router {
             .map(|led| led[0].partition.id.topic.clone())
             .collect();
         match self.source.metadata(Some(&names)).await {
-            Ok((_, metadata)) => self.layout = Layout::of(metadata),
+            Ok((_, metadata)) => self.layout = Layout::from_metadata(metadata),
             Err(error) => {
                 let reason = self.source.failed(&error, self.broker.clock.now());
                 // The fetchers of the other topics go on while their leaders answer.

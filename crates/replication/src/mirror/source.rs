@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use ottla_client::{Client, ClientConfig, ClientError, Connection};
+use ottla_config::mirror_source::SourceSettings;
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::messages::{BrokerId, MetadataResponse};
-use ottla_client::{Client, ClientConfig, ClientError, Connection};
 use ottla_runtime::computation::spawn;
-use ottla_config::mirror_source::SourceSettings;
 use ottla_storage::lock::lock;
 use ottla_telemetry::log::Repeats;
 
@@ -65,7 +65,7 @@ impl Source {
     /// Reads the client's file.
     pub(super) async fn client_config(&self) -> Result<ClientConfig, ClientError> {
         let file = self.settings.file.clone();
-        let read = spawn::blocking(move || ClientConfig::of_source(&file)).await;
+        let read = spawn::blocking(move || ClientConfig::for_source(&file)).await;
         read.unwrap_or_else(|error| Err(error.to_string()))
             .map_err(ClientError::Invalid)
     }

@@ -7,8 +7,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::declared::ottla_mirror::MirrorSync;
 use ottla_client::ClientError;
+use ottla_protocol::declared::ottla_mirror::MirrorSync;
 use ottla_storage::lock::lock;
 
 use super::dependencies::Dependencies;
@@ -94,7 +94,7 @@ async fn copy(
         (None, true) => Occasion::Regular,
         (None, false) => Occasion::FirstContact,
     };
-    let steps = Steps::of(
+    let steps = Steps::for_occasion(
         occasion,
         has_lowest_id(broker),
         !source.settings.topics.is_empty(),

@@ -4,18 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_client::topic_name;
+use ottla_config::mirror_topic::{ORIGIN, SOURCE};
+use ottla_partition::Partition;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
-use ottla_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
+use ottla_protocol::messages::list_offsets_response::{
+    ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+};
 use ottla_protocol::messages::{FetchRequest, FetchResponse, ListOffsetsResponse};
 use ottla_protocol::record::ValidBatch;
+use ottla_runtime::clock::{Clock, ManualClock};
 use ottla_storage::fs::read_up_to;
 use uuid::Uuid;
-use ottla_client::topic_name;
-use ottla_runtime::clock::{Clock, ManualClock};
-use ottla_config::mirror_topic::{ORIGIN, SOURCE};
-use ottla_partition::Partition;
 
 use super::fetcher::{Assigned, Fetcher};
 use super::progress::{Condition, LedPartition};
@@ -34,7 +36,7 @@ struct Visible {
 }
 
 impl Visible {
-    fn of(partition: &Partition) -> Self {
+    fn from_partition(partition: &Partition) -> Self {
         let offsets = partition.offsets();
         let (mut next, mut batches) = (offsets.log_start, Vec::new());
         while next < offsets.high_watermark {

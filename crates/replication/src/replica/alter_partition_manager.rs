@@ -4,13 +4,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
-use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
-use ottla_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, BrokerId as WireId, alter_partition_response};
-use ottla_protocol::{ResponseError, deletion_fields};
 use ottla_partition::Partition;
 use ottla_partition::in_sync_replicas::IsrAnswer;
 use ottla_partition::leader_state::{Answered, IsrProposal};
+use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
+use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
+use ottla_protocol::messages::{
+    AlterPartitionRequest, AlterPartitionResponse, BrokerId as WireId, alter_partition_response,
+};
+use ottla_protocol::{ResponseError, deletion_fields};
 
 /// The ISR changes that wait to be sent to the controller.
 #[derive(Debug, Default)]

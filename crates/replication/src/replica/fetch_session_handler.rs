@@ -3,11 +3,11 @@
 
 use std::collections::HashMap;
 
+use ottla_partition::fetch_session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
+use ottla_partition::follower::LogPosition;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, PartitionIndex, TopicId};
 use ottla_protocol::replica_fields::FollowerProgress;
-use ottla_partition::fetch_session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
-use ottla_partition::follower::LogPosition;
 
 /// Topic id and partition index.
 pub type PartitionKey = (TopicId, PartitionIndex);

@@ -14,15 +14,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId};
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
-use ottla_protocol::messages::fetch_response::PartitionData;
-use ottla_protocol::messages::{BrokerId as WireId, FetchRequest, FetchResponse};
-use ottla_protocol::replica_fields::FollowerProgress;
 use ottla_config::ReplicationSettings;
 use ottla_partition::Partition;
 use ottla_partition::follower::flush_followers;
 use ottla_partition::manager::PartitionManager;
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId};
+use ottla_protocol::messages::fetch_request::{
+    FetchPartition, FetchTopic, ForgottenTopic, ReplicaState,
+};
+use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_protocol::messages::{BrokerId as WireId, FetchRequest, FetchResponse};
+use ottla_protocol::replica_fields::FollowerProgress;
 
 use self::unsaved_starts::UnsavedStarts;
 use crate::replica::fetch_session_handler::{FetchPosition, FetchSessionHandler};

@@ -5,23 +5,23 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
-use tokio::sync::mpsc;
 use ottla_client::Brokers;
-use ottla_runtime::clock::Clock;
-use ottla_runtime::computation::spawn;
 use ottla_metadata::service::MetadataService;
 use ottla_partition::Partition;
 use ottla_partition::leader_state::IsrProposal;
 use ottla_partition::manager::PartitionManager;
 use ottla_partition::replication::ReplicaEvent;
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::Shutdown;
 use ottla_telemetry::log::Repeats;
+use tokio::sync::mpsc;
 
 use crate::replica::alter_partition_manager::AlterPartitionManager;
 use crate::replica::fetcher::{FetchSettings, Fetcher};
 use crate::replica::fetcher_task::{Command, FetcherTask};
-use crate::replica::patience::Patience;
+use crate::replica::sync_timeout::SyncTimeout;
 
 /// Pause before a refused or unanswered AlterPartition is sent again.
 const ALTER_PARTITION_BACKOFF: Duration = Duration::from_millis(50);
@@ -150,7 +150,7 @@ fn start_fetcher(from: &Dependencies, leader: BrokerId) -> mpsc::UnboundedSender
         connection: None,
         failures: Repeats::new(FAILURES_EVERY_MS),
         failing_since: None,
-        patience: Patience::default(),
+        sync_timeout: SyncTimeout::default(),
         shutdown: from.shutdown.clone(),
     };
     let busy = from.shutdown.busy();

@@ -6,25 +6,25 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla_protocol::messages::{BrokerId as WireId, FetchResponse, ListOffsetsRequest, TopicName};
-use ottla_tiering::PartitionId;
-use tokio::sync::mpsc;
 use ottla_client::{Brokers, ClientError, Connection, Errand, Reply, check};
-use ottla_runtime::clock::Clock;
-use ottla_runtime::computation::spawn;
-use ottla_storage::lock::lock;
 use ottla_metadata::features::knows_replica_fields;
 use ottla_metadata::record::MetadataVersion;
 use ottla_metadata::service::MetadataService;
 use ottla_partition::Partition;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::messages::{BrokerId as WireId, FetchResponse, ListOffsetsRequest, TopicName};
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::Shutdown;
+use ottla_storage::lock::lock;
 use ottla_telemetry::log::Repeats;
+use ottla_tiering::PartitionId;
+use tokio::sync::mpsc;
 
 use crate::replica::fetcher::{Accepted, Fetcher, LeaderLog, OutOfRange};
-use crate::replica::patience::Patience;
+use crate::replica::sync_timeout::SyncTimeout;
 
 /// `ListOffsetsRequest.LATEST_TIMESTAMP`
 const LATEST: i64 = -1;
@@ -64,7 +64,7 @@ pub(super) struct FetcherTask {
     pub(super) failures: Repeats,
     /// Since when every request has failed.
     pub(super) failing_since: Option<Duration>,
-    pub(super) patience: Patience,
+    pub(super) sync_timeout: SyncTimeout,
     pub(super) shutdown: Shutdown,
 }
 
@@ -230,7 +230,7 @@ impl FetcherTask {
             Some(now.saturating_sub(started))
         });
         let waited = loop {
-            let limit = self.patience.limit();
+            let limit = self.sync_timeout.limit();
             match tokio::time::timeout(limit, &mut work).await {
                 Ok(waited) => break waited,
                 // While the fetcher is locked, the records are still being appended.
@@ -241,7 +241,7 @@ impl FetcherTask {
             }
         };
         if let Ok(Some(time)) = waited {
-            self.patience.waited(time);
+            self.sync_timeout.waited(time);
         } else if let Err(error) = waited {
             ottla_runtime::error!(leader = %self.leader, %error, "cannot handle the records of the leader");
             tokio::time::sleep(Duration::from_secs(1)).await;

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_protocol::declared::ottla_health::{DiskReport, OttlaHealthRequest, SuspectOffset};
-use ottla_protocol::ids::{BrokerId, Timestamp};
-use tokio::time::{sleep, timeout};
 use ottla_client::{Brokers, Lane};
-use ottla_runtime::clock::Clock;
-use ottla_storage::lock::lock;
 use ottla_metadata::cache::MetadataCache;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::incarnation::is_ottla;
 use ottla_partition::disk_health::DiskTimes;
 use ottla_partition::manager::{PartitionManager, describe_clock};
+use ottla_protocol::declared::ottla_health::{DiskReport, OttlaHealthRequest, SuspectOffset};
+use ottla_protocol::ids::{BrokerId, Timestamp};
+use ottla_runtime::clock::Clock;
+use ottla_storage::lock::lock;
+use tokio::time::{sleep, timeout};
 
 /// Time between two rounds.
 const PERIOD: Duration = Duration::from_secs(1);

@@ -3,16 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::ids::{BrokerId, Offset};
-use ottla_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
-use ottla_protocol::messages::{BrokerId as WireId, OffsetForLeaderEpochRequest};
-use tokio::runtime::Handle;
-use tokio::time::timeout;
 use ottla_client::{Brokers, Lane, topic_name};
-use ottla_runtime::computation::spawn;
 use ottla_metadata::cache::MetadataCache;
 use ottla_partition::manager::{EpochQuery, PartitionManager};
+use ottla_protocol::ids::{BrokerId, Offset};
+use ottla_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use ottla_protocol::messages::{BrokerId as WireId, OffsetForLeaderEpochRequest};
+use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::Shutdown;
+use tokio::runtime::Handle;
+use tokio::time::timeout;
 
 const VERSION: i16 = 4;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);

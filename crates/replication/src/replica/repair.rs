@@ -7,24 +7,26 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ottla_client::{Brokers, Lane};
+use ottla_metadata::cache::MetadataCache;
+use ottla_partition::Partition;
+use ottla_partition::damage::{Outlook, offsets_of};
+use ottla_partition::manager::PartitionManager;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::record::BatchHeader;
+use ottla_runtime::computation::spawn;
+use ottla_runtime::shutdown::Shutdown;
 use ottla_storage::CleanError;
-use ottla_storage::scrub::{Damage, DamageKind, Examined, Fetched, Mended, Replicas, examine, mend, with_missing_files};
+use ottla_storage::scrub::{
+    Damage, DamageKind, Examined, Fetched, Mended, Replicas, examine, mend, with_missing_files,
+};
+use ottla_telemetry::events::{Action, EventLog, NewEvent};
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
-use ottla_client::{Brokers, Lane};
-use ottla_runtime::computation::spawn;
-use ottla_metadata::cache::MetadataCache;
-use ottla_partition::Partition;
-use ottla_partition::damage::{Outlook, offsets_of};
-use ottla_partition::manager::PartitionManager;
-use ottla_runtime::shutdown::Shutdown;
-use ottla_telemetry::events::{Action, EventLog, NewEvent};
 
 /// The first version of Fetch with topic ids.
 const FETCH_VERSION: i16 = 13;

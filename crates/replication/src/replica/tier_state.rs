@@ -12,18 +12,20 @@ use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 
-use ottla_protocol::ids::{LeaderEpoch, Offset};
-use ottla_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
-use ottla_protocol::messages::{BrokerId as WireId, OffsetForLeaderEpochRequest, TopicName};
-use ottla_storage::{ReadError, RemoteEnd};
-use ottla_tiering::Tier;
-use tokio::sync::oneshot;
-use ottla_runtime::computation::spawn;
 use ottla_config::dynamic::broker_config;
-use ottla_storage::lock::lock;
 use ottla_partition::follower::{FetchedFromLeader, FollowError, Truncation};
 use ottla_partition::manager::{PartitionManager, ReplicationFailure};
+use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use ottla_protocol::messages::{BrokerId as WireId, OffsetForLeaderEpochRequest, TopicName};
+use ottla_runtime::computation::spawn;
+use ottla_storage::lock::lock;
+use ottla_storage::{ReadError, RemoteEnd};
 use ottla_telemetry::log::Repeats;
+use ottla_tiering::Tier;
+use tokio::sync::oneshot;
 
 use super::fetcher::OutOfRange;
 use super::fetcher_task::{Command, EARLIEST, FetcherTask, Starting};

@@ -21,24 +21,24 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
+use ottla_storage::lock::lock;
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::runtime::{Handle, RuntimeFlavor};
-use ottla_storage::lock::lock;
 
 use crate::computation::spawn;
 
 /// More tasks than this are left to the workers, which run them side by side.
-const MAX_AS_GUEST: usize = 4;
+const MAX_INLINE: usize = 4;
 /// The most partitions that a guest reads for a response, and the most bytes that it sends. The next write to its disk
 /// may be waiting.
-pub const MAX_GUEST_PARTITIONS: usize = 32;
-pub const MAX_GUEST_BYTES: u64 = 128 << 10;
+pub const MAX_INLINE_PARTITIONS: usize = 32;
+pub const MAX_INLINE_BYTES: u64 = 128 << 10;
 
 thread_local! {
     /// Set during [`hold_back`].
     static HELD_BACK: RefCell<Option<Woken>> = const { RefCell::new(None) };
-    static IS_GUEST: Cell<bool> = const { Cell::new(false) };
+    static IS_INLINE: Cell<bool> = const { Cell::new(false) };
 }
 
 type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -146,16 +146,16 @@ impl Relayed {
     }
 
     /// Poll the work that was woken after this many `polls`.
-    fn poll_as_guest(self: Arc<Self>, polls: u64) {
+    fn poll_inline(self: Arc<Self>, polls: u64) {
         // A worker has gone on meanwhile, and may be in the middle of the next request.
         if self.polls.load(Ordering::Relaxed) != polls {
             return self.wake_task();
         }
         let _entered = self.relay.runtime.enter();
         let waker = Waker::from(Arc::clone(&self));
-        IS_GUEST.set(true);
+        IS_INLINE.set(true);
         let polled = catch_unwind(AssertUnwindSafe(|| self.poll(&waker)));
-        IS_GUEST.set(false);
+        IS_INLINE.set(false);
         if !matches!(polled, Ok(Poll::Pending)) {
             self.end();
             self.task.wake_by_ref();
@@ -167,7 +167,7 @@ impl Relayed {
     }
 
     fn wake_task(&self) {
-        match !IS_GUEST.get() && Handle::try_current().is_ok() {
+        match !IS_INLINE.get() && Handle::try_current().is_ok() {
             true => self.task.wake_by_ref(),
             false => self.relay.wake(&self.task),
         }
@@ -214,8 +214,9 @@ impl Woken {
             return true;
         }
         // With one thread, tasks may rely on running one at a time.
-        let takes_guests = task.relay.runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
-        self.has_overflowed |= self.tasks.len() == MAX_AS_GUEST || !takes_guests;
+        let allows_inline_polling =
+            task.relay.runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
+        self.has_overflowed |= self.tasks.len() == MAX_INLINE || !allows_inline_polling;
         match self.has_overflowed {
             true => self.leave_to_workers(),
             false => (self.tasks).push((Arc::clone(task), task.polls.load(Ordering::Relaxed))),
@@ -226,7 +227,7 @@ impl Woken {
     /// Poll the tasks on this thread, which must hold no lock.
     pub fn run_here(mut self) {
         for (task, polls) in self.tasks.drain(..) {
-            task.poll_as_guest(polls);
+            task.poll_inline(polls);
         }
     }
 
@@ -258,7 +259,7 @@ pub fn hold_back<T>(work: impl FnOnce() -> T) -> (T, Woken) {
 /// Go on with a worker of the runtime. A guest only sends small responses, and begins no new request.
 pub fn return_to_runtime() -> impl Future<Output = ()> {
     poll_fn(|context| {
-        if !IS_GUEST.get() {
+        if !IS_INLINE.get() {
             return Poll::Ready(());
         }
         context.waker().wake_by_ref();
@@ -268,8 +269,8 @@ pub fn return_to_runtime() -> impl Future<Output = ()> {
 
 /// Work that may be slow calls this first. On a guest, it would delay the next write to the disk.
 #[track_caller]
-pub fn assert_not_guest() {
-    debug_assert!(!IS_GUEST.get(), "invariant: a guest does no slow work");
+pub fn assert_not_inline() {
+    debug_assert!(!IS_INLINE.get(), "invariant: a guest does no slow work");
 }
 
 #[cfg(test)]

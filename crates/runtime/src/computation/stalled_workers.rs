@@ -7,13 +7,13 @@
 //! To the runtime, a worker with a long task looks stalled too. Each hand-over can start a thread, so they begin only if
 //! some thread is also stuck in one use of a log.
 
-use std::{io, thread};
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
+use std::{io, thread};
 
-use tokio::runtime::Handle;
 use ottla_storage::lock::lock;
+use tokio::runtime::Handle;
 
 use super::spawn;
 

@@ -96,8 +96,8 @@ impl JsonSchema {
         let written = writer.effective_documents()?;
         let comparison = Comparison {
             links: [
-                Links::of(&wanted.0, &wanted.1)?,
-                Links::of(&written.0, &written.1)?,
+                Links::from_schema(&wanted.0, &wanted.1)?,
+                Links::from_schema(&written.0, &written.1)?,
             ],
             is_unchanged: wanted == written,
             doubt: Cell::default(),
@@ -351,6 +351,6 @@ pub(super) fn kind_of(of_type: &str) -> &str {
 
 /// Whether a schema of this type has only whole numbers.
 pub(super) fn is_whole(of_type: &str, schema: &Json) -> bool {
-    let step = Number::of(&schema["multipleOf"]);
+    let step = Number::from_json(&schema["multipleOf"]);
     of_type == "integer" || (of_type == "number" && step.is_some_and(|it| it.is_whole()))
 }

@@ -28,16 +28,18 @@ impl Range {
     }
 
     /// `of` is what follows `min` and `max` in the keywords.
-    pub(super) fn of_count(schema: &Json, of: &str) -> Self {
-        let [lower, upper] = ["min", "max"].map(|it| Number::of(&schema[&format!("{it}{of}")]));
+    pub(super) fn for_count(schema: &Json, of: &str) -> Self {
+        let [lower, upper] =
+            ["min", "max"].map(|it| Number::from_json(&schema[&format!("{it}{of}")]));
         Self::between(
             Some((lower.unwrap_or_default(), false)),
             upper.map(|it| (it, false)),
         )
     }
 
-    pub(super) fn of_number(schema: &Json) -> Self {
-        let bound = |keyword: &str, is_excluded| Some((Number::of(&schema[keyword])?, is_excluded));
+    pub(super) fn for_number(schema: &Json) -> Self {
+        let bound =
+            |keyword: &str, is_excluded| Some((Number::from_json(&schema[keyword])?, is_excluded));
         let [low, high] = ["exclusiveMinimum", "exclusiveMaximum"];
         // In draft 4, these two keywords are flags of the other two.
         let Self([lower, upper]) = Self::between(
@@ -179,12 +181,12 @@ pub(super) fn lacking<'a>(
 }
 
 fn numbers(wanted: &Json, written: &Json, is_whole: bool) -> Verdict {
-    let used = Range::of_number(written);
+    let used = Range::for_number(written);
     let used = if is_whole { used.whole() } else { used };
-    Range::of_number(wanted).check(&used, ["the minimum", "the maximum"])?;
-    if let Some(own) = Number::of(&wanted["multipleOf"]) {
+    Range::for_number(wanted).check(&used, ["the minimum", "the maximum"])?;
+    if let Some(own) = Number::from_json(&wanted["multipleOf"]) {
         let steps = [
-            Number::of(&written["multipleOf"]),
+            Number::from_json(&written["multipleOf"]),
             is_whole.then(|| 1.into()),
         ];
         require!(
@@ -197,5 +199,5 @@ fn numbers(wanted: &Json, written: &Json, is_whole: bool) -> Verdict {
 
 fn counts(of: &str, wanted: &Json, written: &Json) -> Verdict {
     let [lower, upper] = ["min", "max"].map(|it| format!("{it}{of}"));
-    Range::of_count(wanted, of).check(&Range::of_count(written, of), [&lower, &upper])
+    Range::for_count(wanted, of).check(&Range::for_count(written, of), [&lower, &upper])
 }

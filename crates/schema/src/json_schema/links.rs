@@ -80,7 +80,10 @@ fn imported<'a>(imports: &'a [(String, Json)], link: &str, address: &str) -> Opt
 }
 
 impl<'a> Links<'a> {
-    pub(super) fn of(root: &'a Json, imports: &'a [(String, Json)]) -> Result<Self, Fault> {
+    pub(super) fn from_schema(
+        root: &'a Json,
+        imports: &'a [(String, Json)],
+    ) -> Result<Self, Fault> {
         let mut links = Self::default();
         links.named.insert(BASE.to_owned(), root);
         links.visit(

@@ -128,8 +128,8 @@ impl<'a> Comparison<'a> {
         known: Known<'a>,
         work: &mut Work,
     ) -> Result<bool, Fault> {
-        let own = Properties::of(one, work)?;
-        let others = Properties::of(other, work)?;
+        let own = Properties::from_schema(one, work)?;
+        let others = Properties::from_schema(other, work)?;
         if known.level == MAX_LEVELS || own.has_unknown_patterns() || others.has_unknown_patterns()
         {
             return Ok(false);

@@ -72,7 +72,7 @@ pub(super) struct Properties<'a> {
 }
 
 impl<'a> Properties<'a> {
-    pub(super) fn of(schema: &'a Json, work: &mut Work) -> Result<Self, Fault> {
+    pub(super) fn from_schema(schema: &'a Json, work: &mut Work) -> Result<Self, Fault> {
         let (declared, mut patterns) = (schema["properties"].by_name(), Vec::new());
         work.spend(declared.len())?;
         for (text, schema) in schema["patternProperties"].members() {
@@ -128,8 +128,8 @@ impl<'a> Comparison<'a> {
         work: &mut Work,
     ) -> Verdict {
         let (own, other) = (
-            Properties::of(wanted, work)?,
-            Properties::of(written, work)?,
+            Properties::from_schema(wanted, work)?,
+            Properties::from_schema(written, work)?,
         );
         let declared = [wanted, written].map(|it| it["properties"].members());
         for (name, _) in declared.into_iter().flatten() {

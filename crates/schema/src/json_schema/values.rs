@@ -135,18 +135,21 @@ impl<'a> Comparison<'a> {
         work: &mut Work,
     ) -> Result<bool, Fault> {
         let counts = |of: &str, count: usize| {
-            Range::of_count(schema, of).contains(&Range::only((count as i128).into()))
+            Range::for_count(schema, of).contains(&Range::only((count as i128).into()))
         };
         // The schemas of its parts.
         let mut parts = Vec::new();
         let is_within = match (of_type, value) {
             ("null", Json::Null) | ("boolean", Json::Bool(_)) => true,
             ("string", Json::Text(text)) => counts("Length", text.chars().count()),
-            ("number" | "integer", Json::Number(_)) => Number::of(value).is_some_and(|number| {
-                (of_type == "number" || number.is_whole())
-                    && Number::of(&schema["multipleOf"]).is_none_or(|it| number.is_multiple_of(&it))
-                    && Range::of_number(schema).contains(&Range::only(number))
-            }),
+            ("number" | "integer", Json::Number(_)) => {
+                Number::from_json(value).is_some_and(|number| {
+                    (of_type == "number" || number.is_whole())
+                        && Number::from_json(&schema["multipleOf"])
+                            .is_none_or(|it| number.is_multiple_of(&it))
+                        && Range::for_number(schema).contains(&Range::only(number))
+                })
+            }
             ("array", Json::Array(items)) => {
                 let (first, rest) = item_schemas(schema);
                 parts.extend(first.iter().chain(std::iter::repeat(rest)).zip(items));
@@ -155,7 +158,7 @@ impl<'a> Comparison<'a> {
                     && (!schema["uniqueItems"].is_true() || distinct() == items.len())
             }
             ("object", Json::Object(members)) => {
-                let (properties, given) = (Properties::of(schema, work)?, value.by_name());
+                let (properties, given) = (Properties::from_schema(schema, work)?, value.by_name());
                 if properties.has_unknown_patterns() {
                     return Ok(self.guess("patternProperties", bound));
                 }
@@ -209,7 +212,7 @@ fn type_of(value: &Json) -> &'static str {
 /// A text that equal values share. 1 equals 1.0.
 pub(super) fn canonical(value: &Json) -> String {
     match value {
-        Json::Number(_) => format!("{:?}", Number::of(value)),
+        Json::Number(_) => format!("{:?}", Number::from_json(value)),
         Json::Array(items) => format!(
             "[{}]",
             Vec::from_iter(items.iter().map(canonical)).join(",")

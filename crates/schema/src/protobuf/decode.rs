@@ -28,7 +28,7 @@ struct Content<'a> {
 
 impl<'a> Content<'a> {
     /// A message can come in several parts, which are merged. `None` if these are no fields at all.
-    fn of(of_type: &MessageDescriptor, parts: &[Wire<'a>]) -> Option<Self> {
+    fn from_fields(of_type: &MessageDescriptor, parts: &[Wire<'a>]) -> Option<Self> {
         let (mut content, mut oneofs) = (Self::default(), HashMap::new());
         for mut input in parts.iter().map(|it| it.bytes()) {
             while !input.is_empty() {
@@ -74,7 +74,7 @@ fn add<'a>(field: &Field, value: Wire<'a>, values: &mut Vec<Wire<'a>>) -> Option
     match value {
         _ if value.wire_type() == field.wire_type() => {
             if let Some(entry) = field.entry() {
-                let content = Content::of(entry, &[value]);
+                let content = Content::from_fields(entry, &[value]);
                 content.filter(|it| it.unexplained.is_empty())?;
             }
             values.push(value);
@@ -94,7 +94,7 @@ fn add<'a>(field: &Field, value: Wire<'a>, values: &mut Vec<Wire<'a>>) -> Option
 pub(super) fn message(of_type: &MessageDescriptor, bytes: &[u8]) -> Result<String, Fault> {
     let (mut decoder, parts) = (Decoder::default(), [Wire::Bytes(bytes)]);
     require!(
-        Content::of(of_type, &parts).is_some(),
+        Content::from_fields(of_type, &parts).is_some(),
         "the data are no Protobuf message, or are cut off"
     );
     decoder.message(of_type, &parts, 0)?;
@@ -119,7 +119,10 @@ impl Decoder {
         );
         let whole = || Vec::from_iter(parts.iter().flat_map(|it| it.bytes()).copied());
         // The form of a well-known message has no room for unknown fields.
-        let (form, content) = (Form::of(of_type), Content::of(of_type, parts));
+        let (form, content) = (
+            Form::from_descriptor(of_type),
+            Content::from_fields(of_type, parts),
+        );
         let content = content.filter(|it| form == Form::Ordinary || it.unexplained.is_empty());
         let Some(content) = content else {
             return self.unexplained(&whole());
@@ -156,12 +159,15 @@ impl Decoder {
         self.out.put(&format_args!("{{\"@type\":{},", Text(url)))?;
         let inner = well_known::packed_type(of_type, &String::from_utf8_lossy(url));
         let parts = [Wire::Bytes(bytes)];
-        if let Some(inner) = inner.as_ref().filter(|it| Form::of(it) != Form::Ordinary) {
+        if let Some(inner) = inner
+            .as_ref()
+            .filter(|it| Form::from_descriptor(it) != Form::Ordinary)
+        {
             self.out.put(&"\"value\":")?;
             self.message(inner, &parts, depth + 1)?;
             return self.out.put(&'}');
         }
-        match inner.and_then(|it| Content::of(&it, &parts)) {
+        match inner.and_then(|it| Content::from_fields(&it, &parts)) {
             Some(content) => self.members(&content, depth),
             None => self.close_with(Some(bytes)),
         }
@@ -212,7 +218,10 @@ impl Decoder {
             entry.map_entry_value_field().kind(),
         );
         let mut entries = BTreeMap::new();
-        for content in values.chunks(1).filter_map(|it| Content::of(entry, it)) {
+        for content in values
+            .chunks(1)
+            .filter_map(|it| Content::from_fields(entry, it))
+        {
             let mut key = Self::default();
             key.value(&of_key, content.values(1), depth)?;
             entries.insert(String::from(key.out), content.values(2).to_vec());

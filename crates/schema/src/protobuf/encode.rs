@@ -33,7 +33,7 @@ pub(super) fn message(of_type: &MessageDescriptor, json: &Json) -> Result<Vec<u8
         let field = field.ok_or_else(|| misfit(of_type.full_name(), json))?;
         write_field(&field, json, &mut out).map(|()| out)
     };
-    match (Form::of(of_type), json) {
+    match (Form::from_descriptor(of_type), json) {
         (Form::Text, Json::Text(text)) => well_known::from_text(of_type, text),
         (Form::Unwrapped, _) => only(1),
         (Form::Value, Json::Null) => only(1),
@@ -95,7 +95,9 @@ fn any(of_type: &MessageDescriptor, json: &Json) -> Result<Vec<u8>, Fault> {
     let rest = json.without(&["@type"]);
     let bytes = match (well_known::packed_type(of_type, url), rest.members()) {
         (None, [(name, bytes)]) if name == UNEXPLAINED => base64(bytes)?,
-        (Some(inner), members) if Form::of(&inner) == Form::Ordinary => ordinary(&inner, members)?,
+        (Some(inner), members) if Form::from_descriptor(&inner) == Form::Ordinary => {
+            ordinary(&inner, members)?
+        }
         (Some(inner), [(name, value)]) if name == "value" => message(&inner, value)?,
         (Some(_), _) => return Err(format!("an Any of {url} needs only \"value\"").into()),
         (None, _) => {
@@ -116,7 +118,7 @@ fn any(of_type: &MessageDescriptor, json: &Json) -> Result<Vec<u8>, Fault> {
 
 fn takes_null(kind: &Kind) -> bool {
     match kind {
-        Kind::Message(inner) => Form::of(inner) == Form::Value,
+        Kind::Message(inner) => Form::from_descriptor(inner) == Form::Value,
         Kind::Enum(values) => well_known::is_null_value(values),
         _ => false,
     }

@@ -21,7 +21,7 @@ pub(super) enum Form {
 }
 
 impl Form {
-    pub(super) fn of(of_type: &MessageDescriptor) -> Self {
+    pub(super) fn from_descriptor(of_type: &MessageDescriptor) -> Self {
         match of_type.full_name().strip_prefix("google.protobuf.") {
             Some("Any") => Self::Any,
             Some("Timestamp" | "Duration" | "FieldMask") => Self::Text,

@@ -1,8 +1,8 @@
 //! Parts of an ACL that are valid, but can never match what was probably meant.
 
+use ottla_config::topic_name;
 use ottla_metadata::image::acls::{HostPattern, PREFIXED, WILDCARD};
 use ottla_metadata::record::AccessControlEntryRecord;
-use ottla_config::topic_name;
 
 use super::ResourceType;
 
@@ -36,26 +36,27 @@ impl<'a> From<&'a AccessControlEntryRecord> for AclParts<'a> {
 impl AclParts<'_> {
     /// One sentence for each of the principal, the resource and the host that will not match as meant.
     pub fn pitfalls(self) -> impl Iterator<Item = String> {
-        let principal = of_saved(self.principal).or_else(|| of_principal(self.principal));
-        let parts = [principal, self.of_resource(), of_host(self.host)];
+        let principal =
+            saved_name_warning(self.principal).or_else(|| principal_warning(self.principal));
+        let parts = [principal, self.resource_warning(), host_warning(self.host)];
         parts.into_iter().flatten()
     }
 
-    fn of_resource(self) -> Option<String> {
+    fn resource_warning(self) -> Option<String> {
         let name = self.resource_name;
         let of_type = || match self.resource_type {
-            kind if kind == ResourceType::Topic as i8 => of_topic(name),
-            kind if kind == ResourceType::User as i8 => of_principal(name),
+            kind if kind == ResourceType::Topic as i8 => topic_warning(name),
+            kind if kind == ResourceType::User as i8 => principal_warning(name),
             _ => None,
         };
-        of_saved(name)
-            .or_else(|| of_name(name, self.pattern_type == PREFIXED))
+        saved_name_warning(name)
+            .or_else(|| name_warning(name, self.pattern_type == PREFIXED))
             .or_else(of_type)
     }
 }
 
 /// A name that was read from a file, with what an editor has added.
-fn of_saved(name: &str) -> Option<String> {
+fn saved_name_warning(name: &str) -> Option<String> {
     name.contains(['\u{feff}', '\r']).then(|| {
         format!(
             "{name} has a byte-order mark or a carriage return, which counts as a part of the name"
@@ -63,7 +64,7 @@ fn of_saved(name: &str) -> Option<String> {
     })
 }
 
-fn of_principal(principal: &str) -> Option<String> {
+fn principal_warning(principal: &str) -> Option<String> {
     let (kind, name) = principal.split_once(':')?;
     let mut kinds = ["User", "Group"].into_iter();
     let known = kinds.find(|known| kind.trim().eq_ignore_ascii_case(known));
@@ -94,7 +95,7 @@ fn of_principal(principal: &str) -> Option<String> {
     }
 }
 
-fn of_name(name: &str, is_prefix: bool) -> Option<String> {
+fn name_warning(name: &str, is_prefix: bool) -> Option<String> {
     let (start, _) = name.split_once('*')?;
     match (name, start) {
         ("*", _) if !is_prefix => None,
@@ -110,12 +111,12 @@ fn of_name(name: &str, is_prefix: bool) -> Option<String> {
     }
 }
 
-fn of_topic(name: &str) -> Option<String> {
+fn topic_warning(name: &str) -> Option<String> {
     let error = topic_name::validate(name).err().filter(|_| name != "*")?;
     Some(format!("no topic can match. {error}"))
 }
 
-fn of_host(host: &str) -> Option<String> {
+fn host_warning(host: &str) -> Option<String> {
     match HostPattern::parse(host) {
         None => Some(format!(
             "{host} matches no client: hosts are addresses such as 10.1.2.3, or networks such as 10.1.0.0/16"

@@ -1,11 +1,11 @@
 use std::net::{IpAddr, Ipv4Addr};
 
-use proptest::prelude::*;
-use uuid::Uuid;
-use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_config::BrokerConfig;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::record::{AccessControlEntryRecord, RemoveAccessControlEntryRecord};
+use ottla_runtime::clock::{Clock, SystemClock};
+use proptest::prelude::*;
+use uuid::Uuid;
 
 use super::*;
 
@@ -233,7 +233,7 @@ fn a_denial_for_a_group_holds_for_clients_with_unknown_groups() {
         let chosen = policy.map(|it| ("ottla.authorizer.unknown.groups", it));
         let config = BrokerConfig::with_overrides(keys.into_iter().chain(chosen));
         let cache = Arc::new(MetadataCache::new(Arc::new(image(&acls))));
-        let broker = Authorizer::of_node(&config.unwrap(), cache);
+        let broker = Authorizer::for_node(&config.unwrap(), cache);
         let may_read = |authorizer: &Authorizer, principal: &Principal, topic| {
             let host = address("127.0.0.1");
             authorizer.authorize(

@@ -21,7 +21,7 @@ pub(super) struct UnknownGroupsPolicy {
 }
 
 impl UnknownGroupsPolicy {
-    pub(super) fn of_node(config: &BrokerConfig) -> Self {
+    pub(super) fn for_node(config: &BrokerConfig) -> Self {
         Self {
             is_exempt: config.allows_unknown_groups(),
             has_groups_claim: config.has_groups_claim(),

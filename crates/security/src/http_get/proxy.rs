@@ -7,9 +7,9 @@ use std::net::IpAddr;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hyper::Uri;
+use ottla_config::{Endpoint, Password, SystemProperties};
 use ottla_http::ProxyProtocol;
 use percent_encoding::percent_decode_str;
-use ottla_config::{Endpoint, Password, SystemProperties};
 
 use super::url::Target;
 
@@ -99,7 +99,7 @@ impl Proxies {
     }
 
     pub(super) fn route(&self, target: &Target) -> Route {
-        if let Some(proxy) = self.of_properties(target) {
+        if let Some(proxy) = self.proxy_from_properties(target) {
             let hosts = match self.properties.get("http.nonProxyHosts") {
                 Some("") => String::new(),
                 hosts => format!("{}|{LOCAL_HOSTS}", hosts.unwrap_or_default()),
@@ -125,7 +125,7 @@ impl Proxies {
         }
     }
 
-    fn of_properties(&self, target: &Target) -> Option<Proxy> {
+    fn proxy_from_properties(&self, target: &Target) -> Option<Proxy> {
         let (other, usual_port) = if target.is_https {
             ("http.", 443)
         } else {

@@ -1,5 +1,6 @@
 use std::sync::Mutex;
 
+use ottla_config::SystemProperties;
 use ottla_http::ProxyProtocol;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::PrivatePkcs8KeyDer;
@@ -7,7 +8,6 @@ use rustls::{RootCertStore, ServerConfig};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
-use ottla_config::SystemProperties;
 
 use super::*;
 use crate::tls::testing::{ca, params, signed_by};

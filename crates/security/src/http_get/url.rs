@@ -2,8 +2,8 @@
 
 use hyper::Uri;
 use hyper::http::uri::Scheme;
-use url::Url;
 use ottla_config::sasl::provider_url::is_loopback;
+use url::Url;
 
 /// What a request needs of an address.
 #[derive(Clone, Debug, PartialEq, Eq)]

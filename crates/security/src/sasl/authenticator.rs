@@ -5,21 +5,27 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use ottla_protocol::{ResponseError, api as wire};
-use ottla_protocol::api::RequestPrefix;
-use ottla_protocol::ids::Timestamp;
-use ottla_protocol::kafka_protocol::protocol::{Encodable, HeaderVersion, Request, StrBytes};
-use ottla_protocol::messages::{ApiKey, ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse};
 use ottla_config::sasl::kerberos::GSSAPI;
 use ottla_config::{SaslListener, SaslMechanism};
 use ottla_metadata::image::MetadataImage;
+use ottla_protocol::api::RequestPrefix;
+use ottla_protocol::ids::Timestamp;
+use ottla_protocol::kafka_protocol::protocol::{Encodable, HeaderVersion, Request, StrBytes};
+use ottla_protocol::messages::{
+    ApiKey, ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse,
+    SaslHandshakeRequest, SaslHandshakeResponse,
+};
+use ottla_protocol::{ResponseError, api as wire};
 
-use super::{gssapi, Authenticated, AuthenticationError, Evaluated, Failure, LoginError, Session, Step, error, plain};
 use super::gssapi::{Acceptor, GssapiSaslServer};
 use super::oauthbearer::strimzi::StrimziValidator;
 use super::oauthbearer::{OAuthBearerSaslServer, RefreshingJwks};
 use super::scram::ScramSaslServer;
 use super::verifiers::Verifiers;
+use super::{
+    Authenticated, AuthenticationError, Evaluated, Failure, LoginError, Session, Step, error,
+    gssapi, plain,
+};
 use crate::{Authorizer, Principal};
 
 /// Highest version of SaslHandshake.

@@ -2,9 +2,9 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ottla_config::{Password, SaslMechanism};
 use subtle::ConstantTimeEq;
 use thiserror::Error;
-use ottla_config::{Password, SaslMechanism};
 
 use super::scram::hash::ScramHash;
 

@@ -1,8 +1,8 @@
 //! Why authentication fails: what the log says, with a remedy, and what the client is told.
 
+use ottla_config::SaslMechanism;
 use ottla_protocol::api::DecodeError;
 use ottla_protocol::messages::ApiKey;
-use ottla_config::SaslMechanism;
 
 use super::oauthbearer::TokenError;
 

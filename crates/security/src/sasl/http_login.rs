@@ -13,14 +13,14 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hyper::header::HeaderValue;
+use ottla_config::{SaslListener, SaslMechanism};
+use ottla_metadata::image::MetadataImage;
 use ottla_protocol::ids::Timestamp;
-use sha2::{Digest, Sha256};
-use tokio::sync::Semaphore;
 use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_runtime::computation::spawn;
-use ottla_config::{SaslListener, SaslMechanism};
 use ottla_storage::lock::lock;
-use ottla_metadata::image::MetadataImage;
+use sha2::{Digest, Sha256};
+use tokio::sync::Semaphore;
 
 use super::oauthbearer::strimzi::StrimziError;
 use super::oauthbearer::{OAuthBearerSaslServer, RefreshingJwks, TokenError};

@@ -11,8 +11,8 @@
 //! unsigned tokens, and `strimzi.rs` has the rules of Strimzi's library.
 //! `token_source.rs` is the other side: it gets the tokens with which Ottla itself logs in.
 
-use ottla_protocol::ids::Timestamp;
 use ottla_config::{OAuthBearerConfig, SaslMechanism};
+use ottla_protocol::ids::Timestamp;
 
 use super::{Authenticated, AuthenticationError, Evaluated, LoginError};
 use client_initial_response::ClientInitialResponse;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use ottla_config::{Password, SaslMechanism};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
-use ottla_config::{Password, SaslMechanism};
 
 use super::error::shown;
 use super::{Authenticated, AuthenticationError, Evaluated};

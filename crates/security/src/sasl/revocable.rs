@@ -1,8 +1,8 @@
 //! What a client has logged in with, if the cluster can take that back while the connection is open.
 
+use ottla_metadata::image::{DelegationTokensImage, ScramImage};
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::schema::Secret;
-use ottla_metadata::image::{DelegationTokensImage, ScramImage};
 
 /// A credential in the metadata, as it was at the login.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -17,13 +17,13 @@ use std::sync::LazyLock;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ottla_config::SaslMechanism;
+use ottla_metadata::image::MetadataImage;
+use ottla_metadata::record::UserScramCredentialRecord;
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::schema::Secret;
 use subtle::ConstantTimeEq;
 use uuid::Uuid;
-use ottla_config::SaslMechanism;
-use ottla_metadata::image::MetadataImage;
-use ottla_metadata::record::UserScramCredentialRecord;
 
 use super::error::shown;
 use super::{Authenticated, AuthenticationError, Evaluated, Revocable};
@@ -145,7 +145,7 @@ impl ScramSaslServer {
             true => {
                 let unknown = AuthenticationError::DelegationToken(shown(user));
                 (
-                    self.of_token(user, image, now),
+                    self.token_credential(user, image, now),
                     self.decoy(user, None),
                     unknown,
                 )
@@ -260,7 +260,7 @@ impl ScramSaslServer {
         if let Some(credential) = image.scram.get(self.hash.code(), name) {
             return (Some(Principal::user(name)), credential.clone());
         }
-        match self.of_token(name, image, now) {
+        match self.token_credential(name, image, now) {
             Some((Account::TokenOwner { name, .. }, credential)) => (
                 Some(Principal::user(&name).with_delegation_token()),
                 credential,
@@ -289,7 +289,7 @@ impl ScramSaslServer {
 
     /// The owner of a delegation token with its credential, unless it has expired. Tokens of other types of principals than
     /// users cannot be used, because the client would become the user with the same name.
-    fn of_token(
+    fn token_credential(
         &self,
         id: &str,
         image: &MetadataImage,
@@ -298,7 +298,7 @@ impl ScramSaslServer {
         let token = image.delegation_tokens.get(id);
         let token = token.filter(|token| !token.is_expired(now))?;
         let owner = token.record().owner.strip_prefix("User:")?;
-        let make = |password: &str| credential::of_password(self.hash, id, password);
+        let make = |password: &str| credential::from_password(self.hash, id, password);
         let credential = token.credential(self.hash.code(), make)?.clone();
         let expires = Timestamp(token.record().expiration_timestamp);
         let name = owner.to_owned();

@@ -4,9 +4,9 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use ottla_protocol::ids::Timestamp;
 use ottla_config::SaslListener;
 use ottla_metadata::image::MetadataImage;
+use ottla_protocol::ids::Timestamp;
 
 use super::authenticator::{Authenticator, Mechanism};
 use super::oauthbearer::RefreshingJwks;

@@ -1,11 +1,13 @@
 use std::sync::Arc;
 
-use ottla_protocol::api as wire;
-use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
-use ottla_protocol::messages::{MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest, SaslHandshakeResponse};
-use proptest::prelude::*;
 use ottla_config::{BrokerConfig, SaslListener};
 use ottla_metadata::image::MetadataImage;
+use ottla_protocol::api as wire;
+use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
+use ottla_protocol::messages::{
+    MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest, SaslHandshakeResponse,
+};
+use proptest::prelude::*;
 
 use super::*;
 

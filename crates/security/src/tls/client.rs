@@ -3,17 +3,17 @@
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
+use ottla_config::{BrokerConfig, SslConfig};
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_storage::lock::lock;
 use rustls::ClientConfig;
 use rustls::crypto::aws_lc_rs;
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_config::{BrokerConfig, SslConfig};
-use ottla_storage::lock::lock;
 
-use super::{cipher_suite, renewal};
 use super::renewal::{Overrides, Source};
 use super::server_auth::server_verifier;
 use super::ssl_error::SslError;
 use super::stores::Stores;
+use super::{cipher_suite, renewal};
 
 /// The certificates and rules of a client that connects again and again. They are replaced when their files change, and
 /// for a broker also when the dynamic configs of its listener do.
@@ -47,12 +47,12 @@ impl ClientTls {
     /// See [`SslError`].
     pub fn new(settings: SslConfig, checks_host: bool) -> Result<Self, SslError> {
         let source = Source::new(settings);
-        let stores = Stores::of_client(&source.config)?;
+        let stores = Stores::for_client(&source.config)?;
         Self::with(source, stores, checks_host)
     }
 
     /// With stores that have been read, and that stay as they are.
-    pub(super) fn of_stores(
+    pub(super) fn from_stores(
         settings: &SslConfig,
         stores: &Stores,
         checks_host: bool,
@@ -80,7 +80,7 @@ impl ClientTls {
     ///
     /// # Errors
     /// See [`SslError`].
-    pub fn of_listener(
+    pub fn for_listener(
         config: &BrokerConfig,
         overrides: &Overrides,
         listener: &str,
@@ -130,7 +130,7 @@ impl ClientTls {
     fn renew(&self, current: &mut Current) {
         let now = SystemClock.now();
         let renewed = current.source.renew(now, |settings| {
-            let stores = Stores::of_client(settings)?;
+            let stores = Stores::for_client(settings)?;
             let config = client_config(settings, &stores, self.checks_host)?;
             let old = current.stores.chains();
             if self.listener.is_some() {

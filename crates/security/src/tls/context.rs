@@ -5,13 +5,13 @@ use std::fmt;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use ottla_protocol::ids::Timestamp;
-use rustls::{CommonState, ServerConfig};
 use ottla_config::{BrokerConfig, SecurityProtocol};
+use ottla_protocol::ids::Timestamp;
 use ottla_telemetry::events::words::rough_span;
 use ottla_telemetry::problem::fact::Fact;
 use ottla_telemetry::problem::{Kind, Problem, Problems, Subject};
 use ottla_telemetry::{Name, Page};
+use rustls::{CommonState, ServerConfig};
 
 use super::certificate::Certificate;
 use super::engine::SslEngine;

@@ -5,17 +5,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::sync::Notify;
-use ottla_runtime::clock::Clock;
-use ottla_runtime::computation::spawn;
 use ottla_config::{BrokerConfig, Listener, SecurityProtocol};
-use ottla_storage::lock::lock;
 use ottla_metadata::delta::MetadataDelta;
 use ottla_metadata::image::{ConfigResource, MetadataImage};
 use ottla_metadata::metadata_publisher::MetadataPublisher;
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::Shutdown;
+use ottla_storage::lock::lock;
 use ottla_telemetry::problem::Problems;
 use ottla_telemetry::{Collect, Page};
+use tokio::sync::Notify;
 
 use super::client::ClientTls;
 use super::context::SslContext;
@@ -53,18 +53,18 @@ impl SslContexts {
         image: &MetadataImage,
         clock: &Arc<dyn Clock>,
     ) -> Result<Self, (String, SslError)> {
-        Self::of_listeners(config, image.configs.broker(config.node_id()), false, clock)
+        Self::for_listeners(config, image.configs.broker(config.node_id()), false, clock)
     }
 
     /// The same for the controller listeners of a voter, which needs them before it has any metadata.
-    pub fn of_controllers(
+    pub fn for_controllers(
         config: &Arc<BrokerConfig>,
         clock: &Arc<dyn Clock>,
     ) -> Result<Self, (String, SslError)> {
-        Self::of_listeners(config, &Overrides::new(), true, clock)
+        Self::for_listeners(config, &Overrides::new(), true, clock)
     }
 
-    fn of_listeners(
+    fn for_listeners(
         config: &Arc<BrokerConfig>,
         overrides: &Overrides,
         of_controllers: bool,
@@ -87,7 +87,7 @@ impl SslContexts {
     ///
     /// # Errors
     /// See [`SslError`].
-    pub fn of_http(config: &Arc<BrokerConfig>, clock: &Arc<dyn Clock>) -> Result<Self, SslError> {
+    pub fn for_http(config: &Arc<BrokerConfig>, clock: &Arc<dyn Clock>) -> Result<Self, SslError> {
         let overrides = Overrides::new();
         let context = SslContext::new(config, &overrides, "HTTP", SecurityProtocol::SaslSsl)?;
         context.warn_if_not_valid(clock.now());
@@ -100,7 +100,7 @@ impl SslContexts {
         contexts: Vec<Arc<SslContext>>,
         overrides: Overrides,
     ) -> Self {
-        let factories = contexts.iter().map(|it| SslFactory::of_server(config, it));
+        let factories = contexts.iter().map(|it| SslFactory::for_server(config, it));
         Self {
             config: Arc::clone(config),
             clock: Arc::clone(clock),
@@ -146,7 +146,7 @@ impl SslContexts {
     }
 
     /// The context of a listener; `None` if it does not use TLS.
-    pub fn of_listener(&self, name: &str) -> Option<Arc<SslContext>> {
+    pub fn for_listener(&self, name: &str) -> Option<Arc<SslContext>> {
         let mut contexts = self.contexts.iter();
         contexts.find(|context| context.listener() == name).cloned()
     }

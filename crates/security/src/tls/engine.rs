@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use ottla_config::{ClientAuth, SslConfig};
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs;
 use rustls::crypto::aws_lc_rs::kx_group;
 use rustls::server::WebPkiClientVerifier;
-use ottla_config::{ClientAuth, SslConfig};
 
 use super::certificate::Chains;
 use super::cipher_suite;
@@ -26,11 +26,11 @@ pub(super) struct SslEngine {
 impl SslEngine {
     /// Read all files that `config` names.
     pub(super) fn new(config: &SslConfig) -> Result<Self, SslError> {
-        Self::build(config, || Stores::of_server(config))
+        Self::build(config, || Stores::for_server(config))
     }
 
     /// With stores that have been read.
-    pub(super) fn of_stores(config: &SslConfig, stores: &Stores) -> Result<Self, SslError> {
+    pub(super) fn from_stores(config: &SslConfig, stores: &Stores) -> Result<Self, SslError> {
         Self::build(config, || Ok(stores.clone()))
     }
 

@@ -44,7 +44,7 @@ impl NodeClaim {
     }
 
     /// The claim in the first TLS record of a connection.
-    pub fn of_client_hello(mut record: &[u8]) -> Option<Self> {
+    pub fn from_client_hello(mut record: &[u8]) -> Option<Self> {
         let mut acceptor = Acceptor::default();
         acceptor.read_tls(&mut record).ok()?;
         let accepted = acceptor.accept().ok()??;

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 
-use ottla_config::{key_name, BrokerConfig, ClientAuth, DYNAMIC_SSL_KEYS, SecurityProtocol, SslConfig, Value};
+use ottla_config::{
+    BrokerConfig, ClientAuth, DYNAMIC_SSL_KEYS, SecurityProtocol, SslConfig, Value, key_name,
+};
 use ottla_protocol::ids::Timestamp;
 
 use super::certificate::{Certificate, Chains};

@@ -5,9 +5,9 @@
 //! that are already broken, or that a check does not apply to, can always be replaced. A certificate that has only expired
 //! still shows what the peers demand of its successor.
 
+use ottla_config::{BrokerConfig, ClientAuth, Listener, SecurityProtocol, SslConfig};
 use ottla_protocol::ids::Timestamp;
 use rustls::pki_types::ServerName;
-use ottla_config::{BrokerConfig, ClientAuth, Listener, SecurityProtocol, SslConfig};
 
 use super::principal_mapper::PrincipalMapper;
 use super::renewal;

@@ -20,7 +20,7 @@ pub(crate) fn server_verifier(
 ) -> Option<Arc<dyn ServerCertVerifier>> {
     let trusted = truststore.unwrap_or_else(|| rustls_native_certs::load_native_certs().certs);
     Some(Arc::new(ServerVerifier {
-        trust: TrustManager::of_readable(&trusted)?,
+        trust: TrustManager::from_readable(&trusted)?,
         checks_host,
         signatures: HandshakeSignatures::new(provider),
     }))

@@ -5,18 +5,18 @@
 
 use std::sync::Arc;
 
-use ottla_protocol::ids::Timestamp;
 use ottla_config::{BrokerConfig, SslConfig};
+use ottla_protocol::ids::Timestamp;
 use ottla_telemetry::problem::{Kind, Problem, Subject};
 
 use super::certificate::Certificate;
 use super::client::ClientTls;
 use super::context::SslContext;
 use super::engine::SslEngine;
-use super::{renewal, stores};
 use super::renewal::{Overrides, Reread, Source};
 use super::roles::{Change, Roles};
 use super::stores::Stores;
+use super::{renewal, stores};
 use crate::Principal;
 
 /// The advice for an [`Objection`] that awaits a restart.
@@ -108,7 +108,7 @@ pub(super) struct SslFactory {
 }
 
 impl SslFactory {
-    pub(super) fn of_server(config: &BrokerConfig, server: &Arc<SslContext>) -> Self {
+    pub(super) fn for_server(config: &BrokerConfig, server: &Arc<SslContext>) -> Self {
         let roles = Roles::new(config, server.listener(), server.protocol, true);
         Self {
             server: Some(Arc::clone(server)),
@@ -246,11 +246,11 @@ impl SslFactory {
             return Ok(());
         }
         let settings = &self.source.config;
-        let engine = (self.server.as_ref()).map(|_| SslEngine::of_stores(settings, new));
+        let engine = (self.server.as_ref()).map(|_| SslEngine::from_stores(settings, new));
         let engine = engine.transpose().map_err(|error| error.to_string())?;
         let checks_host = renewal::checks_host(check.config, &self.roles.listener);
         let client =
-            (!self.clients.is_empty()).then(|| ClientTls::of_stores(settings, new, checks_host));
+            (!self.clients.is_empty()).then(|| ClientTls::from_stores(settings, new, checks_host));
         let client = client.transpose().map_err(|error| error.to_string())?;
         let client = client.map(Arc::new);
         self.try_out(new, client.as_ref(), occasion, check.now)?;

@@ -197,7 +197,7 @@ fn read(store: &StoreConfig, prefix: &'static str) -> Result<Contents, StoreErro
         ));
     }
     let text = || ottla_text::decode(&bytes).lossy();
-    let reason = match Format::of(&bytes) {
+    let reason = match Format::detect(&bytes) {
         _ if bytes.is_empty() => "is empty".to_owned(),
         _ if bytes.len() as u64 > MAX_FILE_SIZE => {
             format!("is larger than {} MiB", MAX_FILE_SIZE >> 20)
@@ -227,7 +227,7 @@ fn read(store: &StoreConfig, prefix: &'static str) -> Result<Contents, StoreErro
             return Err(StoreError::IsPem { path, key });
         }
         // A secret of Kubernetes that was encoded twice.
-        None if pem::base64(&text()).is_some_and(|plain| Format::of(&plain).is_some()) => {
+        None if pem::base64(&text()).is_some_and(|plain| Format::detect(&plain).is_some()) => {
             "is a store in Base64: decode it with `base64 -d`".to_owned()
         }
         None => KeyStoreError::Format.to_string(),
@@ -245,7 +245,7 @@ impl KeyStore {
         password: Option<&str>,
         budget: &mut Budget,
     ) -> Result<Self, KeyStoreError> {
-        match Format::of(bytes).ok_or(KeyStoreError::Format)? {
+        match Format::detect(bytes).ok_or(KeyStoreError::Format)? {
             Format::Jks | Format::Jceks => jks::load(bytes, password),
             Format::Pkcs12 => pkcs12::load(bytes, password, budget),
         }

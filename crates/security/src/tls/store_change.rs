@@ -3,17 +3,17 @@
 
 use std::fmt::Display;
 
-use ottla_protocol::ids::Timestamp;
 use ottla_config::dynamic_protection::listener_of_store;
 use ottla_config::{BrokerConfig, SslConfig};
+use ottla_protocol::ids::Timestamp;
 
 use super::client::ClientTls;
 use super::engine::SslEngine;
-use super::{renewal, stores};
 use super::renewal::{Overrides, ReloadError};
 use super::roles::{Change, Roles};
 use super::ssl_error::SslError;
 use super::stores::Stores;
+use super::{renewal, stores};
 use crate::Principal;
 
 /// Reads the stores of each listener that `changes` name, with the dynamic configs `current` as they would be afterwards.
@@ -105,10 +105,10 @@ fn read(roles: &Roles, settings: &SslConfig) -> Result<Stores, SslError> {
         trusted: stores::read_trusted(settings, roles.is_client)?,
     };
     if roles.is_server {
-        SslEngine::of_stores(settings, &stores)?;
+        SslEngine::from_stores(settings, &stores)?;
     }
     if roles.is_client {
-        ClientTls::of_stores(settings, &stores, true)?;
+        ClientTls::from_stores(settings, &stores, true)?;
     }
     Ok(stores)
 }

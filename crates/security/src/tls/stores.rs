@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use ottla_config::{ClientAuth, SslConfig};
 use ottla_protocol::ids::Timestamp;
 use rustls::pki_types::CertificateDer;
-use ottla_config::{ClientAuth, SslConfig};
 
 use super::certificate::{Certificate, Chains};
 use super::key_manager::{KeyManager, certified_key};
@@ -32,14 +32,14 @@ pub(super) struct Shown<'a> {
 }
 
 impl Stores {
-    pub(super) fn of_server(config: &SslConfig) -> Result<Self, SslError> {
+    pub(super) fn for_server(config: &SslConfig) -> Result<Self, SslError> {
         Ok(Self {
             keys: read_keys(config, true)?,
             trusted: read_trusted(config, false)?,
         })
     }
 
-    pub(super) fn of_client(config: &SslConfig) -> Result<Self, SslError> {
+    pub(super) fn for_client(config: &SslConfig) -> Result<Self, SslError> {
         Ok(Self {
             trusted: read_trusted(config, true)?,
             keys: read_keys(config, false)?,
@@ -72,8 +72,8 @@ impl Stores {
     /// `None` if nothing is trusted.
     pub(super) fn trust_manager(&self) -> Option<TrustManager> {
         match &self.trusted {
-            Some(trusted) => TrustManager::of_readable(trusted),
-            None => TrustManager::of_readable(&rustls_native_certs::load_native_certs().certs),
+            Some(trusted) => TrustManager::from_readable(trusted),
+            None => TrustManager::from_readable(&rustls_native_certs::load_native_certs().certs),
         }
     }
 }

@@ -5,10 +5,12 @@
 
 use std::path::PathBuf;
 
-use ottla_protocol::ids::Timestamp;
-use rcgen::{CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair, SanType, date_time_ymd};
-use rustls::pki_types::CertificateDer;
 use ottla_config::{BrokerConfig, SslConfig};
+use ottla_protocol::ids::Timestamp;
+use rcgen::{
+    CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair, SanType, date_time_ymd,
+};
+use rustls::pki_types::CertificateDer;
 
 use super::der;
 use super::der::SEQUENCE;

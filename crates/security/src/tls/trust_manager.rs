@@ -53,7 +53,7 @@ impl TrustManager {
     }
 
     /// Like [`Self::new`] for those of `certificates` that can be read; `None` if there is none.
-    pub(super) fn of_readable(certificates: &[CertificateDer<'_>]) -> Option<Self> {
+    pub(super) fn from_readable(certificates: &[CertificateDer<'_>]) -> Option<Self> {
         let parsed = certificates.iter().filter_map(|der| X509::parse(der).ok());
         Some(Self::trusting(parsed.collect())).filter(|manager| !manager.trusted.is_empty())
     }

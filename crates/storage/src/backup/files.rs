@@ -10,7 +10,7 @@ use crate::own_files::{self, Backup, OwnFile, Place};
 
 /// Files of a data directory that a backup contains as they are. The recovery points and log start offsets are written
 /// from the image. Apache Kafka's formatter writes `bootstrap.checkpoint`.
-pub(super) fn of_data_dir() -> impl Iterator<Item = &'static str> {
+pub(super) fn data_dir_files() -> impl Iterator<Item = &'static str> {
     let is_copied = |it: &&OwnFile| it.place == Place::DataDir && it.backup == Backup::Copied;
     let own = own_files::ALL.iter().filter(is_copied).map(|it| it.name);
     [
@@ -40,7 +40,7 @@ pub(super) fn is_of_no_segment(name: &str) -> bool {
         || [Place::Log, Place::MetadataLog]
             .into_iter()
             .any(|place| own_files::find(place, name).is_some_and(|it| it.backup == Backup::Copied))
-        || FileKind::of(Path::new(name)) == FileKind::MetadataSnapshot
+        || FileKind::from_path(Path::new(name)) == FileKind::MetadataSnapshot
 }
 
 /// Whether this is the name of a backup: it begins with a time such as `2026-12-22T22-50-00Z`.

@@ -213,7 +213,7 @@ pub(super) fn segments(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<(Offset, PathB
     let mut segments = Vec::new();
     for entry in fs.list(dir)? {
         let path = dir.join(entry.name);
-        if let FileKind::Log(base) = FileKind::of(&path) {
+        if let FileKind::Log(base) = FileKind::from_path(&path) {
             segments.push((base, path));
         }
     }

@@ -26,7 +26,7 @@ pub(super) fn write(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
         for file in fs.list(&dir.join(&log.name))? {
             let name = format!("{}/{}", log.name, file.name);
             let is_listed = matches!(
-                FileKind::of(Path::new(&name)),
+                FileKind::from_path(Path::new(&name)),
                 FileKind::Log(_) | FileKind::TransactionIndex(_) | FileKind::MetadataSnapshot
             );
             if is_listed && let Some(stat) = fs.stat(&dir.join(&name))? {

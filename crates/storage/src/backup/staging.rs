@@ -16,7 +16,7 @@ use std::time::Duration;
 use ottla_protocol::ids::{Offset, PartitionIndex, Timestamp, TopicPartition};
 use uuid::Uuid;
 
-use super::files::{is_of_no_segment, of_data_dir};
+use super::files::{data_dir_files, is_of_no_segment};
 use super::{DirImage, Image, LogImage, read_error};
 use crate::fs::{EntryKind, Fs, Source, remove_if_exists};
 use crate::log::leader_epoch::LeaderEpochs;
@@ -167,14 +167,14 @@ impl Staging {
     fn note_metadata(&self) -> Option<Offsets> {
         let set = self.metadata.reader.segment_set();
         let is_linked = self.metadata.has_linked(&set);
-        is_linked.then(|| Offsets::of(&self.metadata.reader, &set))
+        is_linked.then(|| Offsets::from_log(&self.metadata.reader, &set))
     }
 
     /// Link the files of the data directories themselves.
     fn link_dirs(&self, data_dirs: &[PathBuf]) -> io::Result<()> {
         for (from, to) in data_dirs.iter().zip(&self.dirs) {
             self.fs.create_dir(to)?;
-            for name in of_data_dir() {
+            for name in data_dir_files() {
                 let linked = link_if_exists(&*self.fs, &from.join(name), &to.join(name));
                 linked.map_err(|error| match error.kind() {
                     io::ErrorKind::Unsupported => no_links(from),
@@ -247,7 +247,7 @@ impl Staging {
                     linked.then_some(())?;
                     set = log.reader.segment_set();
                 }
-                offsets.push(Offsets::of(&log.reader, &set));
+                offsets.push(Offsets::from_log(&log.reader, &set));
             }
             // Nobody appends records that depend on later metadata while the logs are held.
             offsets.push(self.note_metadata()?);
@@ -325,7 +325,7 @@ struct Offsets {
 }
 
 impl Offsets {
-    fn of(reader: &LogReader, set: &SegmentSet) -> Self {
+    fn from_log(reader: &LogReader, set: &SegmentSet) -> Self {
         Self {
             start: reader.log_start_offset(),
             // The end of the last segment is always in memory.

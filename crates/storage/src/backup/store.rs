@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::{Offset, TopicPartition};
 
-use super::files::{is_metadata, is_of_no_segment, of_data_dir};
+use super::files::{data_dir_files, is_metadata, is_of_no_segment};
 use super::{DirImage, LogImage, manifest, read_error, restored};
 use crate::checkpoint::{self, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE, partition_metadata};
 use crate::fs::{
@@ -73,7 +73,7 @@ impl<'a> Store<'a> {
                 .unwrap_or(false)
         };
         let previous = previous.filter(is_same);
-        for name in of_data_dir() {
+        for name in data_dir_files() {
             let from = image.files.join(name);
             if let Some(stat) = self.fs.stat(&from)? {
                 self.copy(&from, &to.join(name), stat.len)?;
@@ -271,7 +271,7 @@ impl<'a> Store<'a> {
 }
 
 fn kind(name: &str) -> FileKind {
-    FileKind::of(Path::new(name))
+    FileKind::from_path(Path::new(name))
 }
 
 fn partition_of(log: &LogImage) -> Option<TopicPartition> {

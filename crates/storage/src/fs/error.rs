@@ -31,7 +31,7 @@ fn without_path(error: &io::Error) -> &io::Error {
 }
 
 /// Mark the error of a read if the disk could not deliver the bytes.
-pub(super) fn of_read(error: io::Error) -> io::Error {
+pub(super) fn classify_read_error(error: io::Error) -> io::Error {
     match Errno::from_io_error(without_path(&error)) {
         Some(Errno::IO) => io::Error::new(error.kind(), Unreadable(error)),
         _ => error,

@@ -3,7 +3,7 @@
 use std::io;
 
 use super::File;
-use super::error::of_read;
+use super::error::classify_read_error;
 
 /// Where a read may get its data from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ impl Source {
 
     pub(super) fn read_at(self, file: &dyn File, buf: &mut [u8], at: u64) -> io::Result<usize> {
         match self {
-            Self::Disk => file.read_at(buf, at).map_err(of_read),
+            Self::Disk => file.read_at(buf, at).map_err(classify_read_error),
             Self::PageCache => file.read_cached_at(buf, at),
         }
     }

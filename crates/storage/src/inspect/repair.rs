@@ -100,7 +100,7 @@ impl fmt::Display for Step {
 
 /// Effect of the missing file on the next start.
 fn consequence(path: &Path) -> &'static str {
-    match FileKind::of(path) {
+    match FileKind::from_path(path) {
         FileKind::OffsetIndex(_) | FileKind::TimeIndex(_) => {
             "; the next start rebuilds it from the batches"
         }
@@ -132,7 +132,7 @@ pub fn plan<'a>(
     for finding in findings {
         let path = finding.path.clone();
         let position = finding.position.unwrap_or(0);
-        match (finding.remedy, FileKind::of(&path)) {
+        match (finding.remedy, FileKind::from_path(&path)) {
             (None, _) => {}
             // A replay takes what is whole out of a damaged journal, and then renames it.
             _ if is_journal(&path) => {}
@@ -258,7 +258,7 @@ fn save_removed(
 
 /// Rebuild the transaction index of one segment from all batches up to the end of that segment.
 fn rebuild_transaction_index(fs: &dyn Fs, path: &Path) -> io::Result<()> {
-    let FileKind::TransactionIndex(wanted) = FileKind::of(path) else {
+    let FileKind::TransactionIndex(wanted) = FileKind::from_path(path) else {
         return Err(io::ErrorKind::InvalidInput.into());
     };
     let mut bytes = Vec::new();

@@ -35,7 +35,7 @@ impl TailKind {
     }
 
     /// The kind of the file with this name, if it has truncated batches.
-    pub(crate) fn of(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         if !name.ends_with(REMOVED_SUFFIX) {
             return None;
         }

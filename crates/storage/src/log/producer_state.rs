@@ -33,7 +33,7 @@ pub struct BatchMetadata {
 }
 
 impl BatchMetadata {
-    fn of(header: &BatchHeader) -> Self {
+    fn from_header(header: &BatchHeader) -> Self {
         Self {
             last_sequence: header.last_sequence(),
             last_offset: header.last_offset(),
@@ -315,7 +315,7 @@ impl ProducerState {
                 && header.producer_epoch() == entry.epoch
                 && entry.batches.len() < BATCHES_RETAINED
             {
-                entry.batches.insert(0, BatchMetadata::of(header));
+                entry.batches.insert(0, BatchMetadata::from_header(header));
             }
         }
     }
@@ -326,7 +326,7 @@ impl ProducerState {
             .entry(id)
             .or_insert_with(ProducerEntry::unknown);
         entry.enter_epoch(header.producer_epoch());
-        entry.add_batch(BatchMetadata::of(header));
+        entry.add_batch(BatchMetadata::from_header(header));
         entry.last_timestamp = header.max_timestamp();
         if header.is_transactional() && entry.txn_first_offset.is_none() {
             entry.txn_first_offset = Some(header.base_offset());

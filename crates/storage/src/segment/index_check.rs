@@ -269,7 +269,7 @@ impl Segment {
         while scan.position() < positions.end
             && let Some(batch) = scan.next()?
         {
-            max = max.or_later(TimestampOffset::of(&batch.header));
+            max = max.or_later(TimestampOffset::from_header(&batch.header));
         }
         Ok(max)
     }

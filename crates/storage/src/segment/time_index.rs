@@ -39,7 +39,7 @@ impl TimestampOffset {
     }
 
     /// That of one batch.
-    pub(crate) fn of(header: &BatchHeader) -> Self {
+    pub(crate) fn from_header(header: &BatchHeader) -> Self {
         Self {
             timestamp: header.max_timestamp(),
             offset: header.last_offset(),

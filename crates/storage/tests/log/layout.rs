@@ -240,7 +240,7 @@ fn a_deleted_log_that_is_still_open_on_nfs_is_removed_later() {
 }
 
 #[test]
-fn of_two_logs_of_a_partition_only_the_one_with_the_topic_id_is_opened() {
+fn among_two_logs_of_a_partition_only_the_one_with_the_topic_id_is_opened() {
     let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let mut ends = Vec::new();
     for (dir, number) in dirs.iter().zip([1, 2]) {

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use uuid::Uuid;
 use ottla_config::client_metrics::{CLIENT_METRICS_KEYS, ClientMetricsConfig};
 use ottla_runtime::expression;
+use uuid::Uuid;
 
 /// Subscribes to all metrics.
 const ALL: &str = "*";
@@ -124,7 +124,7 @@ fn matches(config: &ClientMetricsConfig, client: &ClientAttributes) -> bool {
 impl Requested {
     /// What all subscriptions together request from a client: the metrics of each that matches, at the shortest
     /// interval.
-    pub fn of<'a>(
+    pub fn for_client<'a>(
         client: &ClientAttributes,
         subscriptions: impl Iterator<Item = &'a BTreeMap<String, String>>,
     ) -> Self {
@@ -181,7 +181,7 @@ mod tests {
             software_name: Some("apache-kafka-java".to_owned()),
             ..Default::default()
         };
-        let found = |client| Requested::of(&client, [&producers, &nodes, &all].into_iter());
+        let found = |client| Requested::for_client(&client, [&producers, &nodes, &all].into_iter());
         let requested = found(client("app-1", "192.0.2.1"));
         assert_eq!((requested.metrics.len(), requested.interval_ms), (3, 5_000));
         let requested = found(client("other", "192.0.2.1"));

@@ -20,7 +20,7 @@ impl Kind {
     }
 
     /// A kind that a later release has added counts as [`Self::Cluster`].
-    pub fn of(event: &Event) -> Self {
+    pub fn from_event(event: &Event) -> Self {
         let known = Self::ALL.into_iter().find(|it| it.name() == event.kind);
         known.unwrap_or(Self::Cluster)
     }

@@ -65,7 +65,7 @@ impl Flood {
 mod tests {
     use super::*;
 
-    fn of(group: impl ToString) -> Event {
+    fn event_for(group: impl ToString) -> Event {
         Event {
             group: Some(group.to_string()),
             text: group.to_string(),
@@ -76,9 +76,9 @@ mod tests {
     #[test]
     fn what_is_left_out_is_counted() {
         let (mut flood, start) = (Flood::default(), Duration::ZERO);
-        let wild = (0..25).filter(|_| flood.admits(&of("wild"), start));
+        let wild = (0..25).filter(|_| flood.admits(&event_for("wild"), start));
         assert_eq!(wild.count(), PER_SOURCE);
-        let others = (0..1000).filter(|group| flood.admits(&of(group), start));
+        let others = (0..1000).filter(|group| flood.admits(&event_for(group), start));
         assert_eq!(others.count(), IN_ALL - PER_SOURCE);
         assert!(flood.summaries(WINDOW / 2).is_empty());
         let summaries = flood.summaries(WINDOW).into_iter().map(|it| it.text);
@@ -89,6 +89,6 @@ mod tests {
                 "15 more within a minute, the last of them: wild"
             ]
         );
-        assert!(flood.admits(&of("wild"), WINDOW));
+        assert!(flood.admits(&event_for("wild"), WINDOW));
     }
 }

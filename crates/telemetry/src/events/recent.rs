@@ -27,7 +27,7 @@ enum Source {
 }
 
 impl Source {
-    fn of(event: &Event) -> Self {
+    fn from_event(event: &Event) -> Self {
         match (&event.group, &event.client) {
             (Some(group), _) => Self::Group(group.clone()),
             (None, Some(it)) => {
@@ -61,7 +61,7 @@ fn order(event: &Event) -> (i64, i64, i64) {
 impl Room {
     fn add(&mut self, event: Event) {
         let is_of_group = event.group.is_some();
-        let events = self.events.entry(Source::of(&event)).or_default();
+        let events = self.events.entry(Source::from_event(&event)).or_default();
         let at = events.partition_point(|other| order(other) <= order(&event));
         events.insert(at, event);
         if is_of_group && events.len() > PER_GROUP {

@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, OnceLock};
 
+use ottla_storage::lock::lock;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
-use ottla_storage::lock::lock;
 
 use crate::events::{CHANGES, CLUSTER, REBALANCES};
 

@@ -123,7 +123,7 @@ mod tests {
                 topic: topic.to_owned(),
                 ..OffsetStatus::default()
             })),
-            ..Problem::of_group(Kind::GroupStuck, "g", "is stuck in " + Text::topic(topic))
+            ..Problem::for_group(Kind::GroupStuck, "g", "is stuck in " + Text::topic(topic))
                 .with_detail("a transaction is open in secret")
                 .with_advice(format!("Look at {topic}."))
         };

@@ -14,4 +14,3 @@ pub fn named_brokers(ids: &[i32]) -> String {
     let noun = if ids.len() == 1 { "broker" } else { "brokers" };
     format!("{noun} {}", listed(ids))
 }
-

@@ -227,11 +227,11 @@ mod tests {
         let mut found = empty();
         for number in 0..25 {
             found.add(
-                Problem::of_group(Kind::GroupStuck, &number.to_string(), "pauses")
+                Problem::for_group(Kind::GroupStuck, &number.to_string(), "pauses")
                     .with_severity(Severity::Note),
             );
         }
-        found.add(Problem::of_group(Kind::GroupStuck, "last", "is stuck"));
+        found.add(Problem::for_group(Kind::GroupStuck, "last", "is stuck"));
         let mut page = Page::new(Duration::ZERO, Timestamp(0), false);
         found.write(&mut page);
         let text = page.finish();
@@ -256,7 +256,7 @@ mod tests {
     fn a_quoted_client_cannot_pass_for_a_command_on_this_node_or_from_another() {
         let problem = Problem {
             evidence: vec!["`reboot`".to_owned()],
-            ..Problem::of_group(Kind::GroupStuck, "`reboot`", "is stuck").with_detail("`reboot`\n")
+            ..Problem::for_group(Kind::GroupStuck, "`reboot`", "is stuck").with_detail("`reboot`\n")
         };
         let mut found = empty();
         found.add(problem.clone());

@@ -47,4 +47,3 @@ pub fn kept_tail_problems(partitions: &[(impl Display, TailKind)]) -> Vec<Proble
     });
     problems.collect()
 }
-

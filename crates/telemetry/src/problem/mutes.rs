@@ -90,7 +90,7 @@ mod tests {
     fn a_mute_covers_its_kind_and_its_subjects_until_it_expires() {
         let value = "group_stuck:10:etl-*,group_behind:20:a:b";
         let covers = |now, kind, group| {
-            Mutes::parse(value, Timestamp(now)).cover(&Problem::of_group(kind, group, ""))
+            Mutes::parse(value, Timestamp(now)).cover(&Problem::for_group(kind, group, ""))
         };
         assert!(covers(9, Kind::GroupStuck, "etl-1") && covers(19, Kind::GroupBehind, "a:b"));
         assert!(!covers(10, Kind::GroupStuck, "etl-1") && !covers(9, Kind::GroupBehind, "etl-1"));
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn a_problem_is_never_muted() {
         let mutes = Mutes::parse("disk_full:9:*,cut_off:9:*", Timestamp(0));
-        let of = |kind| Problem::of_group(kind, "g", "");
+        let of = |kind| Problem::for_group(kind, "g", "");
         assert!(mutes.cover(&of(Kind::CutOff)) && !mutes.cover(&of(Kind::DiskFull)));
         assert!(!mutes.cover(&of(Kind::CutOff).with_severity(Severity::Problem)));
     }

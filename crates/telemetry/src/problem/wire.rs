@@ -43,7 +43,7 @@ pub fn decode_of_fenced(
     if answer.node_id != id {
         return Vec::new();
     }
-    match outsider::of_other_cluster(&answer, cluster_id, running) {
+    match outsider::other_cluster_problem(&answer, cluster_id, running) {
         Some(note) => vec![note],
         None => decode(answer.problems, answer.facts),
     }

@@ -20,7 +20,7 @@ impl Lag {
     /// The lag of a group that has committed `committed` in a log from `start` to `end`. Records that were deleted
     /// before the group read them do not count, as it can never consume them. A committed offset beyond the end, as
     /// after a loss of records, has no lag.
-    pub fn of(committed: Offset, start: Offset, end: Offset) -> Self {
+    pub fn from_offsets(committed: Offset, start: Offset, end: Offset) -> Self {
         let from = committed.max(start);
         let records = end.0.saturating_sub(from.0).max(0);
         Self {
@@ -87,7 +87,7 @@ impl OffsetSample<'_> {
             return;
         }
         let labels = [group, self.topic, &self.partition.to_string()];
-        let labels = Labels::of(Name::ConsumerGroupLag, &labels);
+        let labels = Labels::from_values(Name::ConsumerGroupLag, &labels);
         page.put(Name::ConsumerGroupCurrentOffset, &labels, self.committed);
         if let Some(lag) = self.lag {
             page.put(Name::ConsumerGroupLag, &labels, lag);
@@ -165,7 +165,7 @@ mod tests {
     use std::time::Duration;
 
     fn lag(committed: i64, start: i64, end: i64) -> (Option<i64>, i64) {
-        let lag = Lag::of(Offset(committed), Offset(start), Offset(end));
+        let lag = Lag::from_offsets(Offset(committed), Offset(start), Offset(end));
         (lag.oldest.map(|offset| offset.0), lag.records)
     }
 

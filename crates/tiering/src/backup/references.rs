@@ -49,15 +49,19 @@ fn missing_in(
         objects.push((key.to_owned(), size))
     })?;
     // A follower learns of a new log start offset after the leader has given up the segments below it.
-    let mut next = start.max(catalog.of(partition).deleted_below());
-    if catalog.of(partition).copied_until(&history, next) < log.start {
+    let mut next = start.max(catalog.for_partition(partition).deleted_below());
+    if catalog
+        .for_partition(partition)
+        .copied_until(&history, next)
+        < log.start
+    {
         // In a cluster, the metadata of these segments may be in the backups of other brokers.
         for (segment, time) in recover_segments(store, prefix, &objects, &|_| true)? {
             catalog.apply(segment.copy_started(time));
             catalog.apply(segment.update(SegmentState::CopyFinished, segment.broker, time));
         }
     }
-    let spans = catalog.of(partition).spans(&history, next);
+    let spans = catalog.for_partition(partition).spans(&history, next);
     let mut spans = Vec::from_iter(spans.take_while(|span| span.from < log.start));
     let segments = Vec::from_iter(spans.iter().map(|span| &*span.segment));
     let damaged = find_damaged(store, prefix, &HashMap::from_iter(objects), &segments)?;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_storage::fs::Source;
+use ottla_storage::lock::lock;
 use ottla_storage::retention::{LocalLog, RetainedLog};
 use ottla_storage::{DetachedSegment, Expiry, ReadError, Retention};
-use ottla_storage::lock::lock;
 
 use super::Turn;
 use crate::catalog::Span;

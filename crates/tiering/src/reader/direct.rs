@@ -212,7 +212,8 @@ impl Tier {
         log: &LogReader,
         offset: Offset,
     ) -> Option<Timestamp> {
-        let span = (self.known().of(partition))?.span_at(&log.leader_epochs(), offset)?;
+        let span =
+            (self.known().for_partition(partition))?.span_at(&log.leader_epochs(), offset)?;
         Some(span.segment.max_timestamp)
     }
 

@@ -191,7 +191,7 @@ fn write_part(content: Content<'_>, part: Range<u64>, to: &mut File) -> io::Resu
     let Some(fd) = source.fd() else {
         return to.write_all(&content.read(part)?);
     };
-    let _cold = ColdPages::of(source, &part);
+    let _cold = ColdPages::for_range(source, &part);
     let mut start = part.start;
     if platform::current().file_system(to) == FileSystem::Local {
         start += platform::current().write_from_page_cache(fd, part.clone(), to)?;

@@ -18,11 +18,13 @@ use object_store::client::HttpConnector;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
-use object_store::{Attribute, Attributes, GetOptions, ObjectStore, PutMultipartOptions, PutOptions};
+use object_store::{
+    Attribute, Attributes, GetOptions, ObjectStore, PutMultipartOptions, PutOptions,
+};
+use ottla_storage::lock::lock;
 use tokio::runtime::Runtime;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
-use ottla_storage::lock::lock;
 
 use self::dialect::Dialect;
 use self::options::S3Options;
@@ -197,13 +199,13 @@ impl S3 {
     fn failure(&self, error: &object_store::Error) -> Failure {
         Failure {
             error: failed(&self.settings, error),
-            refusal: Refusal::of(error).cloned(),
+            refusal: Refusal::from_error(error).cloned(),
         }
     }
 
     /// The error of a request that reads the object at `path`.
     fn read_error(&self, path: &Path, error: &object_store::Error) -> StoreError {
-        if Refusal::of(error).is_some_and(Refusal::is_missing_key) {
+        if Refusal::from_error(error).is_some_and(Refusal::is_missing_key) {
             return StoreError::NotFound(path.to_string());
         }
         failed(&self.settings, error)
@@ -473,7 +475,7 @@ fn path(key: &str) -> Outcome<Path> {
 
 /// Whether a deletion has failed only because the object is not there.
 fn is_already_deleted(error: &object_store::Error) -> bool {
-    match Refusal::of(error) {
+    match Refusal::from_error(error) {
         Some(refusal) => refusal.is_missing_key(),
         // The library has the error for one key of DeleteObjects only in its message.
         None => error.to_string().ends_with("(code: NoSuchKey)"),

@@ -75,7 +75,7 @@ fn states_only_advance() {
     for (states, expected) in table {
         let (mut catalog, segment) = (Catalog::default(), segment(1, (0, 10), &[(0, 0)]));
         apply(&mut catalog, &segment, states);
-        let segments = catalog.of(partition(0));
+        let segments = catalog.for_partition(partition(0));
         assert_eq!(segments.get(segment.id).map(|entry| entry.state), expected);
         assert_eq!(
             segments.bytes(),
@@ -91,7 +91,7 @@ fn epochs_without_records_do_not_hide_a_segment() {
     apply(&mut catalog, &with_empty, &[CopyStarted, CopyFinished]);
     let until = |entries| {
         catalog
-            .of(partition(0))
+            .for_partition(partition(0))
             .copied_until(&history(entries), Offset(0))
     };
     assert_eq!(until(&[(0, 0), (2, 10), (5, 20)]), Offset(20));
@@ -132,7 +132,10 @@ fn each_offset_is_found_in_a_segment_of_its_history_if_there_is_one() {
         let history = history(&histories[random.index(6)]);
         let has = |one: &RemoteSegment, at: Offset| one.epoch_at(at) == history.epoch_at(at);
         let mut found = Vec::new();
-        for span in catalog.of(partition(0)).spans(&history, Offset(0)) {
+        for span in catalog
+            .for_partition(partition(0))
+            .spans(&history, Offset(0))
+        {
             assert!((span.from.0..span.until.0).all(|at| has(&span.segment, Offset(at))));
             found.extend(span.from.0..span.until.0);
         }

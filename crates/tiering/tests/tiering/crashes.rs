@@ -18,7 +18,7 @@ struct Crashes {
 }
 
 impl Crashes {
-    fn of(fs: &CrashFs, world: &Arc<World>, seed: u64) -> Arc<Self> {
+    fn new(fs: &CrashFs, world: &Arc<World>, seed: u64) -> Arc<Self> {
         let crashes = Arc::new(Self {
             is_on: AtomicBool::new(false),
             found: Mutex::new((Random(seed), Vec::new())),
@@ -70,7 +70,7 @@ fn copies_and_retention_lose_nothing_and_leave_nothing() {
         };
         let (fs, world, mut model) = (CrashFs::default(), Arc::default(), Model::default());
         let node = Node::start(&fs, &world, SMALL, policy);
-        let crashes = Crashes::of(&fs, &world, seed);
+        let crashes = Crashes::new(&fs, &world, seed);
         for epoch in 0..4 {
             node.broker.epoch.store(epoch, SeqCst);
             (0..16).for_each(|_| model.write(&node, random));
@@ -102,7 +102,7 @@ fn copies_and_retention_lose_nothing_and_leave_nothing() {
 #[test]
 fn the_objects_of_a_deleted_topic_go() {
     let (node, _, fs) = tiered(40, SMALL, &mut Random(1));
-    let crashes = Crashes::of(&fs, &node.broker.world, 1);
+    let crashes = Crashes::new(&fs, &node.broker.world, 1);
     node.broker.is_deleted.store(true, SeqCst);
     node.manager.run_once();
     assert!(
@@ -164,7 +164,7 @@ fn a_follower_starts_from_the_tier_or_stays_empty() {
         let node = follower(&fs);
         copy(&node, 0, start + 5);
         node.log(0).flush().unwrap();
-        let found = Crashes::of(&fs, &world, seed).during(|| start_from_tier(&node));
+        let found = Crashes::new(&fs, &world, seed).during(|| start_from_tier(&node));
         assert!(found.len() > 10);
         for fs in found
             .into_iter()

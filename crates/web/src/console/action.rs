@@ -22,9 +22,9 @@ pub(super) enum About {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Guard {
     None,
-    /// The visitor types the name of the topic or the group.
+    /// The console user types the name of the topic or the group.
     TypedName,
-    /// The visitor sees the offsets or the records, and then confirms exactly those.
+    /// The console user sees the offsets or the records, and then confirms exactly those.
     Preview,
 }
 

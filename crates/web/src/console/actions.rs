@@ -1,4 +1,4 @@
-//! What visitors can change: the fields of each form, and the command line that they make.
+//! What console users can change: the fields of each form, and the command line that they make.
 
 use maud::Html;
 use ottla_security::{Operation, Resource};
@@ -10,10 +10,10 @@ use super::fields::Kind::{ConfigTable, Hidden, Line, Place, Required, Text};
 use super::fields::{Field, Values};
 use super::session::Session;
 use super::{config_table, lists, search};
+use crate::listener::html::{Link, link};
 use crate::status_page::layout::group_url;
 use crate::status_page::table::Column;
 use crate::status_page::units::without_grouping;
-use crate::listener::html::{Link, link};
 
 const CONFIGS: Field = Field(
     "configs",
@@ -63,12 +63,12 @@ pub(super) const CONFIGURE: Action = Action {
     guard: Guard::None,
     prepare: |session, form| {
         let topic = form.get("topic").to_owned();
-        if (session.visitor).may(Operation::DescribeConfigs, Resource::Topic(&topic)) {
+        if (session.console_user).may(Operation::DescribeConfigs, Resource::Topic(&topic)) {
             config_table::fill(form, session.image.configs.topic(&topic).iter());
         }
         Ok(())
     },
-    // Only what the visitor has changed, so that the changes of others in the meantime stay.
+    // Only what the console user has changed, so that the changes of others in the meantime stay.
     resolve: |_, _| Ok(()),
     command: |form| {
         let before = form.pairs("before")?;

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap, HeaderValue, ORIGIN, WWW_AUTHENTICATE};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
-use ottla_node::broker::Broker;
 use ottla_config::console::{ConsoleLogin, PASSWORD_KEY};
+use ottla_node::broker::Broker;
 use ottla_node::user_login;
 use ottla_node::user_login::UserLogin;
 use ottla_security::Principal;
-use ottla_security::sasl::http_login::{HttpClient, HttpLoginError, Refusal, CHALLENGE};
+use ottla_security::sasl::http_login::{CHALLENGE, HttpClient, HttpLoginError, Refusal};
 use ottla_security::sasl::oauthbearer::SigningKeys;
 use ottla_telemetry::problem::sentence;
 
-use crate::status_page::visitor::Visitor;
 use crate::listener::access::Credential;
 use crate::listener::console::Arrival;
 use crate::listener::login::Login;
+use crate::status_page::console_user::ConsoleUser;
 
 const SERVICE: &str = "the console";
 
@@ -31,7 +31,7 @@ pub(super) enum Admission {
 /// Who has sent a request. The status and the reason are the answer to what that sender may not have.
 pub(super) enum Admitted {
     /// With the header `WWW-Authenticate` that completes a Kerberos login.
-    Visitor(Visitor, Option<HeaderValue>),
+    ConsoleUser(ConsoleUser, Option<HeaderValue>),
     /// Gets the status pages as if there were no console.
     Reader((StatusCode, String)),
     Nobody((StatusCode, String)),
@@ -39,7 +39,7 @@ pub(super) enum Admitted {
 
 impl Admission {
     /// `None` if the console is off.
-    pub(super) fn of(broker: &Broker, keys: &SigningKeys) -> Option<Self> {
+    pub(super) fn for_broker(broker: &Broker, keys: &SigningKeys) -> Option<Self> {
         let config = broker.config();
         let login = config.console().ok()??;
         if !config.uses_http_token() && !config.is_https() && !config.http_listener()?.is_loopback()
@@ -102,12 +102,12 @@ impl Admission {
                 }
             }
         };
-        let visitor = Visitor {
+        let console_user = ConsoleUser {
             principal: client.principal,
             host: arrival.peer,
             authorizer: Arc::clone(&broker.authorizer),
         };
-        Admitted::Visitor(visitor, client.reply)
+        Admitted::ConsoleUser(console_user, client.reply)
     }
 
     /// Add the schemes that a client can use to the headers of a response with the status 401.

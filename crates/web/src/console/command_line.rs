@@ -1,4 +1,4 @@
-//! A command line of `ottla`. What visitors type becomes values and names, but never options or shell syntax.
+//! A command line of `ottla`. What console users type becomes values and names, but never options or shell syntax.
 
 use std::fmt::{self, Display, Write};
 

@@ -70,7 +70,7 @@ pub(super) fn chosen(form: &Values) -> Result<Vec<(&str, &str)>, String> {
 
 pub(super) fn render(session: &Session, form: &Values) -> Html {
     let layers = session.image.configs.layers(&session.config, &());
-    let shows_defaults = (session.visitor).may(
+    let shows_defaults = (session.console_user).may(
         Operation::DescribeConfigs,
         Resource::Topic(form.get("topic")),
     );
@@ -89,10 +89,10 @@ pub(super) fn render(session: &Session, form: &Values) -> Html {
     let (first, further): (Vec<_>, Vec<_>) = keys().partition(is_first);
     html! {
         div.configs {
-            (table::of(COLUMNS, None, first.into_iter().map(row)))
+            (table::render(COLUMNS, None, first.into_iter().map(row)))
             details open[further.iter().any(|key| form.has(&field(key)))] {
                 summary { (further.len()) " more configs" }
-                (table::of(COLUMNS, None, further.into_iter().map(row)))
+                (table::render(COLUMNS, None, further.into_iter().map(row)))
             }
         }
     }

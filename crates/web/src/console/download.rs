@@ -15,17 +15,17 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use hyper::header::CONTENT_DISPOSITION;
 use hyper::{Response, StatusCode};
-use serde_json::json;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::Shutdown;
+use serde_json::json;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::search::Search;
 use super::session::Session;
-use crate::status_page::records::query::Query;
-use crate::status_page::url::parameter;
 use crate::listener::console::Body;
 use crate::listener::content;
+use crate::status_page::records::query::Query;
+use crate::status_page::url::parameter;
 
 /// Pieces of about 256 KiB that wait for the browser.
 const PIECES: usize = 4;
@@ -46,7 +46,7 @@ pub(super) async fn start(
     permit: OwnedSemaphorePermit,
 ) -> Result<Response<Body>, String> {
     let name = parameter(query, "topic").unwrap_or_default();
-    let search = Search::of(&session, &name, &Query::of(query))?;
+    let search = Search::from_query(&session, &name, &Query::from_query_string(query))?;
     let line = search.command(&name);
     let ((sender, mut pieces), stop) = (mpsc::channel(PIECES), Shutdown::new());
     let reader = StopsOnDrop(stop.clone());

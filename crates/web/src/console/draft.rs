@@ -3,8 +3,8 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
 use ottla_client::schema_decoder::Side;
+use serde_json::Value;
 
 use super::command_line::{CommandLine, Input};
 use super::digest::digest;
@@ -88,7 +88,7 @@ fn fingerprint(form: &Values, side: Side) -> String {
 }
 
 impl Draft {
-    pub(super) fn of(form: &Values) -> Result<Self, String> {
+    pub(super) fn from_values(form: &Values) -> Result<Self, String> {
         let stored = serde_json::from_str(form.get(STORED))
             .ok()
             .map(StoredRecord);
@@ -219,7 +219,7 @@ mod tests {
             .into_iter()
             .for_each(|side| mark_untouched(&mut form, side));
         changes.iter().for_each(|(name, text)| form.set(name, text));
-        let line = Draft::of(&form).unwrap().command(&form, "t");
+        let line = Draft::from_values(&form).unwrap().command(&form, "t");
         let Input::Text(text) = &line.input else {
             panic!("{line}");
         };

@@ -93,7 +93,7 @@ impl Field {
 pub(super) struct Values(BTreeMap<String, String>);
 
 impl Values {
-    pub(super) fn of(encoded: &[u8]) -> Self {
+    pub(super) fn from_form(encoded: &[u8]) -> Self {
         let pairs = form_urlencoded::parse(encoded).take(MAX_FIELDS);
         // Browsers send each line feed with a carriage return.
         Self(

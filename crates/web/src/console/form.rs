@@ -12,9 +12,9 @@ use super::refusal::Refusal;
 use super::session::{Answer, Session};
 use super::tickets::Tickets;
 use super::{config_table, search};
+use crate::listener::html::link;
 use crate::status_page::layout::{group_link, topic_link};
 use crate::status_page::url::parameter;
-use crate::listener::html::link;
 
 const TYPED_NAME: Field = Field(
     "confirmation",
@@ -54,7 +54,7 @@ pub(super) fn answer(
     posted: Option<&[u8]>,
 ) -> Answer {
     // A link can say what a form is about, but cannot fill it in.
-    let mut values = posted.map(Values::of).unwrap_or_default();
+    let mut values = posted.map(Values::from_form).unwrap_or_default();
     for name in action.about.parameters() {
         values.set(name, parameter(query, name).unwrap_or_default());
     }
@@ -106,7 +106,7 @@ pub(super) fn answer(
 /// The page to which a form leads, so that a reload does not send it again.
 pub(super) fn done(session: &Session, tickets: &Tickets, query: &str) -> Answer {
     let ticket = parameter(query, "ticket")
-        .and_then(|id| tickets.find(session.visitor.principal.name(), &id));
+        .and_then(|id| tickets.find(session.console_user.principal.name(), &id));
     let Some(Ok((sentence, result))) = ticket.and_then(|it| it.outcome()) else {
         let reason = "this node does not know the result of that form";
         return session.page(StatusCode::NOT_FOUND, "", "Not found", &alert(reason));
@@ -128,7 +128,7 @@ pub(super) fn done(session: &Session, tickets: &Tickets, query: &str) -> Answer 
 
 impl Form<'_> {
     fn user(&self) -> &str {
-        self.session.visitor.principal.name()
+        self.session.console_user.principal.name()
     }
 
     /// The topic or the group.

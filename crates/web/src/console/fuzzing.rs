@@ -7,7 +7,7 @@ use super::command_line::{CommandLine, Input};
 use super::fields::Values;
 use super::routes::Route;
 
-/// A form with the values of a visitor.
+/// A form with the values of a console user.
 pub struct Form {
     /// Its fields, as they are shown again.
     pub html: String,
@@ -36,7 +36,7 @@ pub fn fill_in(path: &str, body: &[u8]) -> Option<Form> {
     let Route::Form(action) = Route::find(path)? else {
         return None;
     };
-    let values = Values::of(body);
+    let values = Values::from_form(body);
     let mut lines = Vec::from_iter((action.command)(&values));
     if let Some(Input::Records(source, _)) = lines.first().map(|line| line.input.clone()) {
         lines.push(*source);

@@ -7,11 +7,11 @@ use serde_json::Value;
 
 use super::command_line::CommandLine;
 use super::session::{Answer, Session};
+use crate::listener::html::name;
 use crate::status_page::layout::schema_url;
 use crate::status_page::table;
 use crate::status_page::table::{Column, Listing};
 use crate::status_page::verdict::with_commands;
-use crate::listener::html::name;
 
 type Row = Vec<String>;
 
@@ -92,7 +92,7 @@ impl List {
         printed: Result<Printed, String>,
         table: impl Fn(&[Row]) -> Html,
     ) -> Answer {
-        let listing = Listing::of(query);
+        let listing = Listing::from_query_string(query);
         let selection = printed.map(
             |Printed {
                  mut rows, notices, ..
@@ -135,7 +135,7 @@ pub(super) fn subjects(session: &Session, query: &str) -> Answer {
             .filter_map(Value::as_str);
         Ok(Printed {
             rows: all
-                .filter(|it| session.visitor.may_read_subject(it))
+                .filter(|it| session.console_user.may_read_subject(it))
                 .map(|it| vec![it.to_owned()])
                 .collect(),
             ..Printed::default()
@@ -144,13 +144,13 @@ pub(super) fn subjects(session: &Session, query: &str) -> Answer {
     let link =
         |row: &Row| vec![html! { a href=(schema_url("latest", &row[0])) { (name(&row[0])) } }];
     SUBJECTS.page(session, query, rows(), |rows| {
-        table::of(SUBJECTS.columns, None, rows.iter().map(link))
+        table::render(SUBJECTS.columns, None, rows.iter().map(link))
     })
 }
 
 /// The table that a command has printed.
 pub(super) fn table(columns: &[Column<Row>], rows: &[Row]) -> Html {
-    table::of(
+    table::render(
         columns,
         None,
         rows.iter()

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_protocol::partitioner::Partitioner;
 use ottla_client::key_sample::KeySample;
 use ottla_client::schema_decoder::Side;
+use ottla_protocol::partitioner::Partitioner;
 
 use super::command_line::{CommandLine, Input};
 use super::fields::{Field, Kind, Values};
@@ -90,8 +90,8 @@ pub(super) fn decide(
             }
             Found::Nothing
         }
-        (None, Some(record)) => route.of_record(record),
-        (None, None) => route.of_copies(),
+        (None, Some(record)) => route.for_record(record),
+        (None, None) => route.for_copies(),
     };
     let warning = route.warning;
     form.set("warning", warning);
@@ -160,7 +160,7 @@ impl Route<'_> {
         }
     }
 
-    fn of_record(&mut self, record: &Outgoing<'_>) -> Found {
+    fn for_record(&mut self, record: &Outgoing<'_>) -> Found {
         let own = record.original.and_then(|it| Some(it.place()?.0));
         let original = if self.from == self.to {
             own
@@ -189,7 +189,7 @@ impl Route<'_> {
     }
 
     /// `ottla produce` itself keeps the partitions within a topic, and returns dead letters to theirs.
-    fn of_copies(&mut self) -> Found {
+    fn for_copies(&mut self) -> Found {
         if self.from == self.to {
             return Found::Nothing;
         }
@@ -268,7 +268,7 @@ fn sample(session: &Session, topic: &str, limit: Duration) -> Option<KeySample> 
         let partition = usize::try_from(it.place()?.0).ok()?;
         Some((it.part(Side::Key)?, partition))
     });
-    Some(KeySample::of(keys, count))
+    Some(KeySample::from_keys(keys, count))
 }
 
 /// The command that reads at `most` partitions of a topic. It would wait for those that are offline.

@@ -21,7 +21,7 @@ fn lines(output: &[u8]) -> impl Iterator<Item = (&[u8], (i64, i64))> {
 }
 
 impl Previewed {
-    pub(super) fn of(output: &[u8]) -> Self {
+    pub(super) fn from_bytes(output: &[u8]) -> Self {
         let mut previewed = Self::default();
         for (line, (partition, offset)) in lines(output) {
             previewed.add(line, partition, offset);
@@ -88,8 +88,9 @@ mod tests {
 
     #[test]
     fn newer_records_are_left_out_and_missing_ones_are_noticed() {
-        let previewed =
-            Previewed::parse(&Previewed::of(&output(&[(0, 3), (0, 5), (1, 0)])).to_string());
+        let previewed = Previewed::parse(
+            &Previewed::from_bytes(&output(&[(0, 3), (0, 5), (1, 0)])).to_string(),
+        );
         let later = output(&[(1, 0), (2, 0), (0, 3), (0, 5), (0, 6)]);
         assert_eq!(
             previewed.among(&later),

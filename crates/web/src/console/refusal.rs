@@ -1,6 +1,6 @@
 //! Why the console has not carried out a command.
 
-/// The reason, which the visitor is shown.
+/// The reason, which the console user is shown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
     /// The command could delete records. The form then asks for a confirmation.

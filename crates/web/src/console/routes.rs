@@ -1,10 +1,10 @@
 //! All paths of the console. The test in `tests.rs` walks through this table.
 
 use super::action::Action;
-use super::{actions, lists, form, search, writing};
 use super::lists::{ACLS, List, QUOTAS, SUBJECTS, TRANSACTIONS};
 use super::session::{Answer, Session};
 use super::tickets::Tickets;
+use super::{actions, form, lists, search, writing};
 use crate::listener::html::link;
 
 #[derive(Clone, Copy)]

@@ -3,24 +3,24 @@
 use std::collections::BTreeSet;
 
 use maud::{Html, html};
-use ottla_config::{key_name, schema_validation};
-use ottla_text::first_of;
 use ottla_client::place::Place;
 use ottla_client::schema_decoder::Side;
-use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_config::dynamic::effective_text;
 use ottla_config::topic::topic_key;
+use ottla_config::{key_name, schema_validation};
+use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_security::{Operation, Resource};
+use ottla_text::first_of;
 
 use super::action::{About, Action, Guard};
 use super::command_line::{CommandLine, Input};
 use super::fields::Values;
-use super::{lists, placement};
 use super::placement::PARTITIONER;
 use super::previewed::Previewed;
 use super::session::Session;
 use super::stored_record::StoredRecord;
 use super::writing::{KEEPS_TIME, TO_TOPIC};
+use super::{lists, placement};
 use crate::status_page::layout::records_url;
 use crate::status_page::records::query::Query;
 use crate::status_page::table::Column;
@@ -47,7 +47,11 @@ pub(super) struct Search {
 
 impl Search {
     /// A command would wait for a partition that is offline, for longer than a browser does.
-    pub(super) fn of(session: &Session, topic: &str, query: &Query) -> Result<Self, String> {
+    pub(super) fn from_query(
+        session: &Session,
+        topic: &str,
+        query: &Query,
+    ) -> Result<Self, String> {
         let count = session.topic(topic)?.partition_count();
         let mut options = query.options(count)?;
         let [(_, partitions), _, (_, key), (_, text)] = &mut options;
@@ -119,7 +123,7 @@ pub(super) const SEND_ALL: Action = Action {
 
 /// Turns the parameters of a search into the values from which [`source`] makes its command.
 pub(super) fn resolve(session: &Session, query: &str, form: &mut Values) -> Result<(), String> {
-    let search = Search::of(session, form.get("topic"), &Query::of(query))?;
+    let search = Search::from_query(session, form.get("topic"), &Query::from_query_string(query))?;
     if let Some(gap) = search.gap {
         return Err(gap);
     }
@@ -162,7 +166,8 @@ pub(super) fn previewed(form: &Values) -> CommandLine {
 
 /// Fails if `topic` is going to refuse the record for its lack of a schema, after it has taken others.
 fn check_schema_ids(session: &Session, topic: &str, record: &StoredRecord) -> Result<(), String> {
-    let checked = schema_validation::of(session.image.configs.topic(topic)).unwrap_or_default();
+    let checked =
+        schema_validation::topic_validation(session.image.configs.topic(topic)).unwrap_or_default();
     let lacks_id = |side: &Side| {
         checked[*side as usize].is_some()
             && record.part(*side).is_some()
@@ -171,7 +176,7 @@ fn check_schema_ids(session: &Session, topic: &str, record: &StoredRecord) -> Re
     match Side::BOTH.into_iter().find(lacks_id) {
         Some(side)
             if session
-                .visitor
+                .console_user
                 .may(Operation::Write, Resource::Topic(topic)) =>
         {
             Err(format!(
@@ -194,7 +199,7 @@ fn check_key(session: &Session, topic: &str, record: &StoredRecord) -> Result<()
     let policy = topic_key(key_name!("cleanup.policy")).and_then(|it| effective_text(it, &layers));
     if policy.is_some_and(|it| it.contains("compact"))
         && session
-            .visitor
+            .console_user
             .may(Operation::Write, Resource::Topic(topic))
     {
         return Err(format!(
@@ -242,7 +247,10 @@ pub(super) fn preview(session: &Session, form: &mut Values) -> Result<Html, Stri
             "the records come from several topics: {origins}. Search for those of one topic"
         ));
     }
-    form.set("previewed", format!("{time}:{}", Previewed::of(&output)));
+    form.set(
+        "previewed",
+        format!("{time}:{}", Previewed::from_bytes(&output)),
+    );
     Ok(html! {
         p.state {
             "This writes " (counted(count, "record", "records")) " to " (to_topic) "."

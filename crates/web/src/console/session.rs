@@ -1,4 +1,4 @@
-//! What one request of a visitor has to work with.
+//! What one request of a console user has to work with.
 
 use std::cell::RefCell;
 use std::io;
@@ -10,24 +10,24 @@ use std::time::Duration;
 use hyper::StatusCode;
 use maud::Html;
 use ottla_client::invocation::{Cause, Invocation, Printed, RefusedRecord};
-use ottla_protocol::ids::PartitionIndex;
-use ottla_node::broker::Broker;
 use ottla_client::schema_decoder::SchemaSource;
 use ottla_client::{Brokers, ClientConfig};
+use ottla_config::topic_name::is_internal;
 use ottla_config::{BrokerConfig, Endpoint};
 use ottla_metadata::image::{MetadataImage, TopicImage};
-use ottla_config::topic_name::is_internal;
+use ottla_node::broker::Broker;
 use ottla_partition::manager::PartitionManager;
-use ottla_security::{Operation, Resource};
+use ottla_protocol::ids::PartitionIndex;
 use ottla_runtime::shutdown::Shutdown;
+use ottla_security::{Operation, Resource};
 
 use super::command_line::{CommandLine, Input};
 use super::refusal::Refusal;
 use super::stored_record::StoredRecord;
-use crate::status_page::layout::Frame;
-use crate::status_page::visitor::Visitor;
-use crate::listener::html::Link;
 use crate::host::Host;
+use crate::listener::html::Link;
+use crate::status_page::console_user::ConsoleUser;
+use crate::status_page::layout::Frame;
 
 /// Proxies usually wait for a minute.
 pub(super) const TIME_LIMIT: Duration = Duration::from_secs(45);
@@ -49,7 +49,7 @@ pub(super) struct Connector {
 }
 
 pub(super) struct Session {
-    pub(super) visitor: Visitor,
+    pub(super) console_user: ConsoleUser,
     pub(super) image: Arc<MetadataImage>,
     pub(super) schemas: Option<Arc<dyn SchemaSource>>,
     pub(super) config: Arc<BrokerConfig>,
@@ -61,20 +61,21 @@ pub(super) struct Session {
 }
 
 impl Connector {
-    pub(super) fn session(&self, broker: &Arc<Broker>, visitor: Visitor) -> Session {
+    pub(super) fn session(&self, broker: &Arc<Broker>, console_user: ConsoleUser) -> Session {
         let mut client = match &self.others {
             Some(others) => others.client_config(),
             None => ClientConfig::plaintext(Vec::new()),
         };
         let weak = Arc::downgrade(broker);
         let host = Arc::clone(&self.host);
-        let user = visitor.clone();
+        let user = console_user.clone();
         let own_node = move |endpoint: &Endpoint| {
             let Some(broker) = weak.upgrade() else {
                 return Some(Err(io::ErrorKind::ConnectionRefused.into()));
             };
             let listener = listener_of(&broker);
-            (!is_of_other_broker(&broker, &listener, endpoint)).then(|| host.connect_as(&listener, user.principal.clone(), user.host))
+            (!is_of_other_broker(&broker, &listener, endpoint))
+                .then(|| host.connect_as(&listener, user.principal.clone(), user.host))
         };
         // No other broker has this address.
         client.bootstrap = vec![Endpoint {
@@ -82,9 +83,13 @@ impl Connector {
             port: 0,
         }];
         Session {
-            client: client.on_behalf_of(&visitor.principal, visitor.host, Arc::new(own_node)),
+            client: client.on_behalf_of(
+                &console_user.principal,
+                console_user.host,
+                Arc::new(own_node),
+            ),
             image: broker.metadata().cache.image(),
-            schemas: visitor.schemas_in(self.schemas.as_ref()),
+            schemas: console_user.schemas_in(self.schemas.as_ref()),
             shutdown: broker.shutdown().clone(),
             config: Arc::clone(broker.config()),
             partitions: Arc::downgrade(broker.partitions()),
@@ -92,9 +97,9 @@ impl Connector {
             frame: Frame {
                 node_id: broker.config().node.node_id,
                 cluster_id: broker.cluster_id().to_owned(),
-                visitor: Some(visitor.clone()),
+                console_user: Some(console_user.clone()),
             },
-            visitor,
+            console_user,
         }
     }
 }
@@ -131,13 +136,16 @@ impl Session {
         Answer::Page(status, self.frame.document(section, title, content))
     }
 
-    /// A topic that the visitor may see. The console leaves internal topics alone.
+    /// A topic that the console user may see. The console leaves internal topics alone.
     pub(super) fn topic(&self, name: &str) -> Result<&TopicImage, String> {
         if is_internal(name) {
             return Err(format!("{name} is an internal topic"));
         }
         let topic = self.image.topics.by_name(name);
-        let topic = topic.filter(|_| self.visitor.may(Operation::Describe, Resource::Topic(name)));
+        let topic = topic.filter(|_| {
+            self.console_user
+                .may(Operation::Describe, Resource::Topic(name))
+        });
         topic.ok_or_else(|| format!("there is no topic '{name}', or you may not see it"))
     }
 
@@ -164,14 +172,14 @@ impl Session {
         Ok(StoredRecord::all_in(&output).next())
     }
 
-    /// The last record of one of a topic's partitions, if it may have a schema and the visitor may read it.
+    /// The last record of one of a topic's partitions, if it may have a schema and the console user may read it.
     pub(super) fn newest_record(&self, topic: &str) -> Option<StoredRecord> {
         let line = CommandLine::on("consume --json --max-messages 1", topic).option("from", -1);
         (self.may_read(topic) && self.schemas.is_some())
             .then(|| self.first_record(&line).ok()?)?
     }
 
-    /// The records of `topic` that this command line prints within `limit`, or none if the visitor may not read them.
+    /// The records of `topic` that this command line prints within `limit`, or none if the console user may not read them.
     /// `None` if it fails before the first one. Blocks.
     pub(super) fn glance(
         &self,
@@ -189,7 +197,10 @@ impl Session {
     }
 
     fn may_read(&self, topic: &str) -> bool {
-        self.config.shows_records() && self.visitor.may(Operation::Read, Resource::Topic(topic))
+        self.config.shows_records()
+            && self
+                .console_user
+                .may(Operation::Read, Resource::Topic(topic))
     }
 
     /// All records that `ottla consume` prints with this command line. Fails if some are missing. Blocks.
@@ -208,7 +219,7 @@ impl Session {
         Ok((pipe.0.take(), printed))
     }
 
-    /// Run a command as the visitor. Blocks.
+    /// Run a command as the console user. Blocks.
     pub(super) fn run(&self, line: &CommandLine) -> Result<Printed, Refusal> {
         self.run_into(line, Box::new(io::sink()), &self.shutdown, TIME_LIMIT)
     }
@@ -246,18 +257,20 @@ impl Session {
             limit,
             stop: stop.clone(),
         };
-        self.host.run_command(&line.words(), invocation).map_err(|failure| match failure.cause {
-            Some(Cause::Unconfirmed(losses)) => Refusal::Unconfirmed(losses),
-            Some(Cause::Record(record)) => {
-                let placed = copied.and_then(|input| with_place(&record, &input));
-                Refusal::Other(placed.unwrap_or(failure.reason))
-            }
-            None => Refusal::Other(failure.reason),
-        })
+        self.host
+            .run_command(&line.words(), invocation)
+            .map_err(|failure| match failure.cause {
+                Some(Cause::Unconfirmed(losses)) => Refusal::Unconfirmed(losses),
+                Some(Cause::Record(record)) => {
+                    let placed = copied.and_then(|input| with_place(&record, &input));
+                    Refusal::Other(placed.unwrap_or(failure.reason))
+                }
+                None => Refusal::Other(failure.reason),
+            })
     }
 }
 
-/// `ottla produce` names a refused record by its number in the input, which the visitor does not see.
+/// `ottla produce` names a refused record by its number in the input, which the console user does not see.
 fn with_place(refused: &RefusedRecord, input: &[u8]) -> Option<String> {
     let index = usize::try_from(refused.number).ok()?.checked_sub(1)?;
     let record = StoredRecord::all_in(input).nth(index)?;

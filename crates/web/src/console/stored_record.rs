@@ -2,12 +2,12 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_schema::wire;
-use ottla_schema::wire::SchemaId;
-use serde_json::Value;
 use ottla_client::dead_letter;
 use ottla_client::producer::RecordHeaders;
 use ottla_client::schema_decoder::Side;
+use ottla_schema::wire;
+use ottla_schema::wire::SchemaId;
+use serde_json::Value;
 
 /// Its key and value are not decoded.
 pub(super) struct StoredRecord(pub(super) Value);
@@ -93,7 +93,7 @@ impl StoredRecord {
             .map(i64::from)
     }
 
-    /// Where to send it from `topic`. Empty if the visitor has to say that.
+    /// Where to send it from `topic`. Empty if the console user has to say that.
     pub(super) fn destination(&self, topic: &str) -> String {
         let words = topic.rsplit(['.', '-', '_']);
         let is_for_dead_letters = words

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use uuid::Uuid;
 use ottla_storage::lock::lock;
+use uuid::Uuid;
 
 use super::command_line::CommandLine;
 use super::digest::digest;

@@ -1,21 +1,21 @@
 //! The forms that write one record: a new one, a stored one as it is, or a stored one with changes.
 
-use ottla_schema::wire::SchemaId;
-use ottla_schema::{Code, Schema, Subject};
-use serde_json::Value;
 use ottla_client::schema_decoder::{Side, is_of_record};
 use ottla_client::schema_registry::versions_path;
 use ottla_config::schema_validation;
+use ottla_schema::wire::SchemaId;
+use ottla_schema::{Code, Schema, Subject};
+use serde_json::Value;
 
 use super::action::{About, Action, Guard};
 use super::command_line::{CommandLine, Input};
-use super::{draft, line_ends, placement};
 use super::draft::{Draft, Part, STORED, message_field, schema_field};
-use super::fields::{Kind, Field, Values};
 use super::fields::Kind::{Checkbox, Hidden, Line, Text};
+use super::fields::{Field, Kind, Values};
 use super::placement::{Outgoing, PARTITION, PARTITIONER};
 use super::session::{LOOK_LIMIT, Session, TIME_LIMIT};
 use super::stored_record::StoredRecord;
+use super::{draft, line_ends, placement};
 use crate::status_page::indent::indent;
 use crate::status_page::layout::records_url;
 
@@ -85,7 +85,7 @@ pub(super) const WRITE: Action = Action {
                     .as_ref()
                     .and_then(|it| decoded(session, it, side, &topic))
             };
-            let found = of_subject(session, side, &topic)
+            let found = subject_schema(session, side, &topic)
                 .or_else(|| of_newest().map(|it| (it.id, Some(it.schema))));
             if let Some((name, schema)) = found {
                 // The first message of a file is often only a part of the others.
@@ -202,7 +202,7 @@ fn shown(side: Side, json: String) -> String {
 
 /// The latest schema of a topic's usual subject, with its name for the form. If the registry does not answer, the topic
 /// may have one, so the form then fails rather than writing plain JSON.
-fn of_subject(session: &Session, side: Side, topic: &str) -> Option<(String, Option<Schema>)> {
+fn subject_schema(session: &Session, side: Side, topic: &str) -> Option<(String, Option<Schema>)> {
     let registry = session.schemas.as_ref()?;
     let subject = side.subject(topic);
     let latest = registry.look_up(&format!("{}/{LATEST}", versions_path(subject.as_str())));
@@ -337,10 +337,10 @@ fn fill_in_part(
         line_ends::normalized(text.as_deref().unwrap_or_default()),
     );
     let usual = lacks_usual
-        .then(|| of_subject(session, side, &destination))
+        .then(|| subject_schema(session, side, &destination))
         .flatten();
-    let checked =
-        schema_validation::of(session.image.configs.topic(&destination)).unwrap_or_default();
+    let checked = schema_validation::topic_validation(session.image.configs.topic(&destination))
+        .unwrap_or_default();
     let needs_encoding =
         usual.is_some() && is_leaving && checked[side as usize].is_some() && form.has(name);
     if let Some((latest, _)) = usual {
@@ -367,7 +367,7 @@ fn fill_in_part(
 /// Decides where the record of a form goes in the topic that the field `topic` names.
 fn place_draft(session: &Session, form: &mut Values, topic: &str) {
     // The command says what is wrong with the form.
-    let Ok(draft) = Draft::of(form) else {
+    let Ok(draft) = Draft::from_values(form) else {
         return;
     };
     let record = Outgoing {
@@ -389,7 +389,7 @@ fn place_draft(session: &Session, form: &mut Values, topic: &str) {
 /// The command that writes the record of a form.
 fn produce(form: &Values, topic: &str) -> Result<CommandLine, String> {
     Ok(placement::with_options(
-        Draft::of(form)?.command(form, topic),
+        Draft::from_values(form)?.command(form, topic),
         form,
     ))
 }

@@ -40,7 +40,7 @@ pub(super) enum Access {
 }
 
 impl Access {
-    pub(super) fn of(config: &BrokerConfig, credential: Credential) -> Self {
+    pub(super) fn from_config(config: &BrokerConfig, credential: Credential) -> Self {
         let is_asked_for = config.ottla.ottla_http_records_enable == Some(true);
         match credential {
             Credential::None if config.ottla.ottla_http_password.is_some() => Self::Probes,
@@ -104,7 +104,7 @@ mod tests {
         ]
         .map(|(more, credential)| {
             let config = BrokerConfig::with_overrides(settings.iter().chain(more).copied());
-            Access::of(&config.unwrap(), credential)
+            Access::from_config(&config.unwrap(), credential)
         })
     }
 
@@ -142,7 +142,7 @@ mod tests {
             );
         }
         let config = BrokerConfig::with_overrides([("ottla.http.password", "secret")]).unwrap();
-        assert_eq!(Access::of(&config, Credential::None), Probes);
+        assert_eq!(Access::from_config(&config, Credential::None), Probes);
     }
 
     #[test]

@@ -8,9 +8,9 @@
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use ottla_storage::lock::lock;
 use ottla_telemetry::{Collect, LimitUsage, Page};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 /// Maximum number of connections for metrics, health checks and the status page.
 pub(super) const MAX_CONNECTIONS: usize = 64;

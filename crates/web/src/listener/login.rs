@@ -3,9 +3,9 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hyper::header::HeaderValue;
+use ottla_config::{BrokerConfig, Password};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
-use ottla_config::{BrokerConfig, Password};
 
 /// The user if only a password is set.
 const DEFAULT_USER: &str = "ottla";
@@ -16,7 +16,7 @@ pub struct Login([u8; 32]);
 
 impl Login {
     /// The login that `config` asks for, if any.
-    pub(super) fn of(config: &BrokerConfig) -> Option<Self> {
+    pub(super) fn from_config(config: &BrokerConfig) -> Option<Self> {
         Some(Self::with(
             config,
             config.ottla.ottla_http_password.as_ref()?,

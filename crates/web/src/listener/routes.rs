@@ -7,19 +7,22 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT_ENCODING, ALLOW, AUTHORIZATION, CONTENT_ENCODING, HeaderMap, HeaderValue, SET_COOKIE, VARY, WWW_AUTHENTICATE};
+use hyper::header::{
+    ACCEPT_ENCODING, ALLOW, AUTHORIZATION, CONTENT_ENCODING, HeaderMap, HeaderValue, SET_COOKIE,
+    VARY, WWW_AUTHENTICATE,
+};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode, Uri};
-use ottla_security::sasl::http_login::{CHALLENGE, WRONG_LOGIN_DELAY};
-use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_config::docs;
-use ottla_telemetry::{health, version};
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_security::sasl::http_login::{CHALLENGE, WRONG_LOGIN_DELAY};
 use ottla_telemetry::log::Repeats;
 use ottla_telemetry::page::Pieces;
+use ottla_telemetry::{health, version};
 
-use super::{access, HttpContext, SharedContext, console, content, page, short_pages};
 use super::access::{Access, Credential};
 use super::connections::Place;
+use super::{HttpContext, SharedContext, access, console, content, page, short_pages};
 
 #[derive(Clone, Copy)]
 enum Route {
@@ -166,7 +169,7 @@ async fn dispatch(
     }
     place.used(credential != Credential::None);
     let (config, head) = (&shared.context.config, request.into_parts().0);
-    let access = Access::of(config, credential);
+    let access = Access::from_config(config, credential);
     let is_guess = access == Access::Probes && head.headers.contains_key(AUTHORIZATION);
     // The users of the console send their own passwords for the files of its pages.
     if is_guess && !matches!(route, Some(Route::Asset(..))) {

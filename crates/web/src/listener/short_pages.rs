@@ -20,7 +20,11 @@ pub fn refusal(config: &BrokerConfig, title: &str, reason: &str) -> String {
 }
 
 /// The page of a broker that starts or stops.
-pub(super) fn starting(HttpContext { telemetry, config, .. }: &HttpContext) -> String {
+pub(super) fn starting(
+    HttpContext {
+        telemetry, config, ..
+    }: &HttpContext,
+) -> String {
     let listeners = config.listeners.all.iter();
     let listeners: Vec<_> = listeners
         .map(|it| format!("{}://{}", it.name, it.endpoint))

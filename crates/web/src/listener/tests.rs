@@ -1,7 +1,7 @@
 use hyper::header::{ACCEPT_ENCODING, HeaderMap};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use ottla_runtime::clock::SystemClock;
 use ottla_telemetry::BrokerState;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::connections::MAX_CONNECTIONS;
 use super::routes::accepts_gzip;

@@ -3,9 +3,9 @@
 
 use hyper::Uri;
 use hyper::header::{COOKIE, HeaderMap, HeaderValue};
+use ottla_config::BrokerConfig;
 use subtle::ConstantTimeEq;
 use uuid::Uuid;
-use ottla_config::BrokerConfig;
 
 const PARAMETER: &str = "token=";
 

@@ -3,8 +3,8 @@
 
 use std::net::IpAddr;
 
-use ottla_schema::api::Action;
 use ottla_node::broker::Broker;
+use ottla_schema::api::Action;
 use ottla_security::{Operation, Principal, Resource, Subject};
 
 /// Who has sent a request.

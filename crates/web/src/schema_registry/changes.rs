@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use ottla_schema::Record;
-use serde_json::Value;
 use ottla_telemetry::events::words::quoted;
 use ottla_telemetry::events::{Action, NewEvent};
+use serde_json::Value;
 
 /// The event of a record, unless that is only bookkeeping. `before` gets a path of the API from the earlier state.
 pub(super) fn event(record: &Record, before: &dyn Fn(&str) -> Option<Value>) -> Option<NewEvent> {

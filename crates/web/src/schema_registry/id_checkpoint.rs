@@ -4,11 +4,11 @@
 use std::io;
 use std::path::PathBuf;
 
+use ottla_node::broker::Broker;
+use ottla_runtime::computation::spawn;
 use ottla_schema::State;
 use ottla_storage::OsFs;
 use ottla_storage::fs::{read_small, write_atomically};
-use ottla_node::broker::Broker;
-use ottla_runtime::computation::spawn;
 
 const FILE_NAME: &str = ottla_storage::own_files::SCHEMA_IDS;
 const MAX_BYTES: usize = 16 << 20;

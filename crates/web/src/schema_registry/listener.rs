@@ -10,32 +10,34 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::{Body, Incoming};
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue, ORIGIN, SERVER, WWW_AUTHENTICATE};
+use hyper::header::{
+    ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue, ORIGIN, SERVER, WWW_AUTHENTICATE,
+};
 use hyper::http::request::Parts;
 use hyper::http::uri::Authority;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use ottla_schema::limits::MAX_BODY_BYTES;
-use ottla_schema::{Code, Error, api};
-use tokio::net::TcpStream;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
 use ottla_client::schema_registry::{MEDIA_TYPE, OWN_SERVER};
-use ottla_runtime::computation::spawn;
 use ottla_config::schema_registry::RegistryListener;
 use ottla_node::descriptors;
 use ottla_node::user_login::UserLogin;
+use ottla_runtime::computation::spawn;
+use ottla_schema::limits::MAX_BODY_BYTES;
+use ottla_schema::{Code, Error, api};
 use ottla_security::Principal;
 use ottla_security::sasl::http_login::{HttpClient, Refusal};
 use ottla_security::sasl::oauthbearer::SigningKeys;
 use ottla_security::tls::{SslContext, SslContexts};
+use tokio::net::TcpStream;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
 
 use super::access::Caller;
 use super::refusals;
 use super::service::Service;
-use crate::listener::connections::{Connections, Place};
 use crate::listener;
+use crate::listener::connections::{Connections, Place};
 use crate::listener::{HttpServer, Stream};
 
 const MAX_CONNECTIONS: usize = 256;
@@ -122,7 +124,7 @@ impl BoundRegistry {
     ) -> impl Future<Output = ()> + use<> {
         let listener = Arc::new(Listener {
             tls: certificates
-                .of_listener(&self.model)
+                .for_listener(&self.model)
                 .filter(|_| self.is_https),
             login: UserLogin::start(&service.broker, "the schema registry", &self.model, keys),
             bodies: Arc::new(Semaphore::new(MAX_LARGE_BODIES)),

@@ -6,11 +6,11 @@ use std::time::Duration;
 use hyper::Method;
 use hyper::header::{ACCESS_CONTROL_REQUEST_METHOD, USER_AGENT};
 use hyper::http::request::Parts;
-use ottla_schema::{Code, Error};
 use ottla_node::broker::Broker;
 use ottla_node::client_usage::Client;
 use ottla_node::client_usage::refusal::{Cause, Refusal};
 use ottla_node::client_usage::streaks::Retry;
+use ottla_schema::{Code, Error};
 use ottla_telemetry::problem::streak::Pattern;
 
 /// Maximum length of a quoted message, bytes.
@@ -236,8 +236,8 @@ mod tests {
     use ottla_protocol::ids::Timestamp;
 
     use super::*;
-    use ottla_runtime::clock::ManualClock;
     use ottla_node::broker::testing::{broker_with, fixed};
+    use ottla_runtime::clock::ManualClock;
 
     #[tokio::test]
     async fn a_challenge_counts_only_if_no_credentials_follow() {

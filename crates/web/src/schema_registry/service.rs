@@ -4,21 +4,21 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::Brokers;
+use ottla_coordinator::topic_client::committed;
+use ottla_metadata::restore;
+use ottla_node::broker::Broker;
+use ottla_partition::NotAppended;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::Offset;
 use ottla_protocol::record::BatchBuilder;
-use ottla_schema::{api, Code, Error, Record, State, TOPIC};
+use ottla_runtime::computation::spawn;
 use ottla_schema::api::{Answer, Host, Request};
+use ottla_schema::{Code, Error, Record, State, TOPIC, api};
+use ottla_telemetry::events;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use uuid::Uuid;
-use ottla_node::broker::Broker;
-use ottla_client::Brokers;
-use ottla_runtime::computation::spawn;
-use ottla_coordinator::topic_client::committed;
-use ottla_metadata::restore;
-use ottla_partition::NotAppended;
-use ottla_telemetry::events;
 
 use super::access::Caller;
 use super::changes;
@@ -30,7 +30,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(10);
 const TIME_LIMIT_AFTER_RESTORE: Duration = Duration::from_secs(25);
 const AFTER_RESTORE_MS: i64 = 600_000;
 /// After this time without news of the topic, a request is answered from what is known, if that succeeds.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest pause before another attempt.
 const MAX_PAUSE: Duration = Duration::from_millis(50);
 /// How often the broker checks that the topic keeps the highest ids.
@@ -151,7 +151,7 @@ impl Service {
         call: &Arc<Call>,
         last_error: &mut Error,
     ) -> Result<Answer, Error> {
-        let mut snapshot = match timeout(PATIENCE, self.log.current()).await {
+        let mut snapshot = match timeout(TIMEOUT, self.log.current()).await {
             Ok(Ok(snapshot)) => snapshot,
             _ => {
                 // An error could come from a state that is out of date, so it is never answered from one.
@@ -192,11 +192,11 @@ impl Service {
                         *not_before =
                             Instant::now() + at_random(MAX_PAUSE.min(2 * began.elapsed()));
                     }
-                    let _or_later = timeout(PATIENCE, self.log.current()).await;
+                    let _or_later = timeout(TIMEOUT, self.log.current()).await;
                     return Ok(answer);
                 }
                 Ok(false) => {}
-                Err(error) => match AfterFailure::of(&error, &call.request) {
+                Err(error) => match AfterFailure::from_error(&error, &call.request) {
                     AfterFailure::Retry(error) => *last_error = error,
                     AfterFailure::Fail(error) => return Err(error),
                 },
@@ -291,7 +291,7 @@ impl Service {
             sleep(if known.is_loaded() {
                 UPKEEP_INTERVAL
             } else {
-                PATIENCE
+                TIMEOUT
             })
             .await;
         }
@@ -307,7 +307,7 @@ enum AfterFailure {
 }
 
 impl AfterFailure {
-    fn of(error: &io::Error, request: &Request) -> Self {
+    fn from_error(error: &io::Error, request: &Request) -> Self {
         let cause = error.get_ref();
         let code = cause.and_then(|it| {
             it.downcast_ref()

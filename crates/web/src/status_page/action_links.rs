@@ -8,11 +8,11 @@ fn button(url: &Link, title: &str) -> Html {
     html! { " " a.button.plain href=(url) { (title) } }
 }
 
-pub(super) fn of_topics() -> Html {
+pub(super) fn for_topics() -> Html {
     button(&link("/console/create-topic"), "Create topic")
 }
 
-pub(super) fn of_topic(topic: &str) -> Html {
+pub(super) fn for_topic(topic: &str) -> Html {
     let forms = [
         ("/console/write", "Produce record"),
         ("/console/configure", "Configure"),
@@ -24,7 +24,7 @@ pub(super) fn of_topic(topic: &str) -> Html {
 }
 
 /// `with_search` adds the parameters of the search that is shown.
-pub(super) fn of_records(topic: &str, with_search: impl Fn(Link) -> Link) -> Html {
+pub(super) fn for_records(topic: &str, with_search: impl Fn(Link) -> Link) -> Html {
     html! {
         (button(&link("/console/write").with("topic", topic), "Produce record"))
         (button(&with_search(link("/console/download").with("topic", topic)), "Download"))
@@ -32,7 +32,7 @@ pub(super) fn of_records(topic: &str, with_search: impl Fn(Link) -> Link) -> Htm
     }
 }
 
-pub(super) fn of_record(topic: &str, partition: i32, offset: i64) -> Html {
+pub(super) fn for_record(topic: &str, partition: i32, offset: i64) -> Html {
     let url = |path| {
         link(path)
             .with("topic", topic)
@@ -42,14 +42,14 @@ pub(super) fn of_record(topic: &str, partition: i32, offset: i64) -> Html {
     html! { a href=(url("/console/send-again")) { "Resend" } " " a href=(url("/console/edit")) { "Edit and resend" } }
 }
 
-pub(super) fn of_position(group: &str, topic: &str, partition: i32) -> Html {
+pub(super) fn for_position(group: &str, topic: &str, partition: i32) -> Html {
     let url = link("/console/skip")
         .with("group", group)
         .with("topic", topic);
     html! { a href=(url.with("partition", partition)) { "Skip record" } }
 }
 
-pub(super) fn of_group(id: &str) -> Html {
+pub(super) fn for_group(id: &str) -> Html {
     html! {
         (button(&link("/console/reset-offsets").with("group", id), "Reset offsets"))
         (button(&link("/console/delete-group").with("group", id), "Delete"))

@@ -43,7 +43,7 @@ pub(super) fn table(rows: &[ClientStatus], listing: Option<&Listing>) -> Html {
             format!("{} ago", duration(client.idle_ms)),
         ]
     };
-    table::of(COLUMNS, listing, rows.iter().map(row))
+    table::render(COLUMNS, listing, rows.iter().map(row))
 }
 
 fn matching(mut rows: Vec<ClientStatus>, listing: &Listing) -> Vec<ClientStatus> {

@@ -6,22 +6,27 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use ottla_protocol::declared::ottla_diagnosis::{OttlaDiagnosisRequest, OttlaDiagnosisResponse};
-use ottla_protocol::declared::ottla_status::{GroupStatus, OffsetStatus, OttlaStatusRequest, PartitionStatus};
-use ottla_protocol::ids::{BrokerId, PartitionIndex};
+use ottla_config::topic_name::{OFFSETS_TOPIC, is_internal};
 use ottla_diagnosis::stuck_group::Answer;
-use ottla_health::{BrokerState, ClusterState, Controllers, PartitionState, Standing, TopicState, replica_counts};
+use ottla_health::{
+    BrokerState, ClusterState, Controllers, PartitionState, Standing, TopicState, replica_counts,
+};
 use ottla_metadata::expired_records::ExpiredRecords;
+use ottla_metadata::image::{MetadataImage, TopicImage};
+use ottla_protocol::declared::ottla_diagnosis::{OttlaDiagnosisRequest, OttlaDiagnosisResponse};
+use ottla_protocol::declared::ottla_status::{
+    GroupStatus, OffsetStatus, OttlaStatusRequest, PartitionStatus,
+};
+use ottla_protocol::ids::{BrokerId, PartitionIndex};
 use ottla_runtime::computation::in_order::InOrder;
 use ottla_runtime::computation::spawn;
-use ottla_metadata::image::{MetadataImage, TopicImage};
-use ottla_config::topic_name::{OFFSETS_TOPIC, is_internal};
 use ottla_security::{Operation, Resource};
 use ottla_telemetry::events::Event;
 use ottla_telemetry::problem::audience::Audience;
 use ottla_telemetry::problem::mutes::{MUTES, Mutes};
 use ottla_telemetry::problem::{Problem, Purpose, Subject, wire};
 
+use super::console_user::ConsoleUser;
 use super::event_exchange::{Asked, EventExchange};
 use super::events::Events;
 use super::figure::Traffic;
@@ -31,7 +36,6 @@ use super::reader::Reader;
 use super::reports::{Groups, Reports, TopicFigures};
 use super::table::ROWS;
 use super::topics::{Retention, TopicRow};
-use super::visitor::Visitor;
 
 /// The cluster as this node can see it. All methods may block.
 pub(crate) struct Cluster<'a> {
@@ -42,13 +46,14 @@ pub(crate) struct Cluster<'a> {
     /// Whether the reader of the page may see records, and so principals.
     pub(super) may_see_records: bool,
     /// Who uses the console. No ACLs apply to other readers.
-    pub(super) visitor: Option<&'a Visitor>,
+    pub(super) console_user: Option<&'a ConsoleUser>,
 }
 
 impl Cluster<'_> {
     /// Whether the reader has this permission.
     pub(super) fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.visitor.is_none_or(|it| it.may(operation, resource))
+        self.console_user
+            .is_none_or(|it| it.may(operation, resource))
     }
 
     pub(super) fn shows_topic(&self, name: &str) -> bool {
@@ -58,7 +63,7 @@ impl Cluster<'_> {
     /// Whether ACLs hide any of the topics that groups read.
     pub(super) fn hides_topics(&self) -> bool {
         let mut names = self.image.topics.iter().map(|it| it.name());
-        self.visitor.is_some() && names.any(|it| !is_internal(it) && !self.shows_topic(it))
+        self.console_user.is_some() && names.any(|it| !is_internal(it) && !self.shows_topic(it))
     }
 
     /// Replace these rows of groups by some with details, whose figures are those of the topics that the reader may see.
@@ -83,9 +88,9 @@ impl Cluster<'_> {
         }
     }
 
-    /// See [`Visitor::oversees`].
+    /// See [`ConsoleUser::oversees`].
     pub(super) fn oversees(&self) -> bool {
-        self.visitor.is_none_or(Visitor::oversees)
+        self.console_user.is_none_or(ConsoleUser::oversees)
     }
 
     /// The id of this node.

@@ -1,12 +1,12 @@
 //! Gets what `cluster_health` compares between the brokers. Listeners and racks are in the metadata, so each broker lists
 //! their problems among its own. For their settings, the brokers have to be asked.
 
-use ottla_protocol::messages::DescribeConfigsRequest;
-use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_client::configs;
 use ottla_client::other_listeners::OtherListeners;
-use ottla_health::{DeletionSettings, compare_listeners, single_rack};
 use ottla_config::{Endpoint, dynamic};
+use ottla_health::{DeletionSettings, compare_listeners, single_rack};
+use ottla_protocol::messages::DescribeConfigsRequest;
+use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_security::{Operation, Resource};
 use ottla_telemetry::problem::Problem;
 
@@ -43,7 +43,7 @@ impl Cluster<'_> {
                 let results = pending.wait().map(|it| it.results).unwrap_or_default();
                 if let Some(result) = results.first() {
                     let value = |key: &str| configs::value(&result.configs, key).map(str::to_owned);
-                    all.push((id, DeletionSettings::of(value)));
+                    all.push((id, DeletionSettings::from_configs(value)));
                 }
             }
             all
@@ -72,7 +72,9 @@ impl Cluster<'_> {
 
     fn own_settings(&self) -> DeletionSettings {
         let layers = self.reader.broker.metadata().layers(&self.image, &());
-        DeletionSettings::of(|key| dynamic::describe_broker(ottla_config::key(key)?, &layers).value)
+        DeletionSettings::from_configs(|key| {
+            dynamic::describe_broker(ottla_config::key(key)?, &layers).value
+        })
     }
 }
 

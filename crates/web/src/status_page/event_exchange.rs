@@ -6,15 +6,15 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
+use ottla_client::{ClientConfig, ClientError, Connection};
+use ottla_config::Endpoint;
+use ottla_metadata::image::MetadataImage;
+use ottla_node::broker::Broker;
 use ottla_protocol::declared::ottla_diagnosis::OttlaDiagnosisRequest;
 use ottla_protocol::declared::ottla_events::{OttlaEventsRequest, OttlaEventsResponse};
 use ottla_protocol::declared::ottla_problems::OttlaProblemsRequest;
 use ottla_protocol::ids::BrokerId;
-use ottla_node::broker::Broker;
-use ottla_client::{ClientConfig, ClientError, Connection};
-use ottla_config::Endpoint;
 use ottla_storage::lock::lock;
-use ottla_metadata::image::MetadataImage;
 use ottla_telemetry::problem::fact::Fact;
 use ottla_telemetry::problem::{Kind, Problem, Subject, outsider, wire};
 

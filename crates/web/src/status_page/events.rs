@@ -70,7 +70,7 @@ impl Events {
         )
     }
 
-    pub(super) fn of_group(&self) -> Html {
+    pub(super) fn group_section(&self) -> Html {
         self.titled(
             &html! { "Recent rebalances and changes" },
             &Vec::from_iter(&self.all),
@@ -112,7 +112,7 @@ impl Events {
 
     fn table(&self, events: &[&Event], listing: Option<&Listing>) -> Html {
         html! {
-            div.events { (table::of(COLUMNS, listing, events.iter().map(|event| self.row(event)))) }
+            div.events { (table::render(COLUMNS, listing, events.iter().map(|event| self.row(event)))) }
             @if self.is_redacted {
                 p.note {
                     "Principals are shown only to users who can view records. The log and "
@@ -200,7 +200,7 @@ mod tests {
                 event("added user carol", true),
             ];
             Events::new(all, Timestamp(0), may_see_records)
-                .page(&Listing::of(query))
+                .page(&Listing::from_query_string(query))
                 .into_string()
         };
         let (open, closed) = (page(true, ""), page(false, ""));

@@ -33,7 +33,7 @@ impl Figure {
     }
 
     /// A number of a report, where a negative one is unknown.
-    pub(super) fn of(number: i64) -> Self {
+    pub(super) fn from_number(number: i64) -> Self {
         Self {
             known: number.max(0) as f64,
             is_complete: number >= 0,
@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn what_is_unknown_is_never_zero() {
         let text = |parts: &[i64]| {
-            let sum = Figure::sum(parts.iter().copied().map(Figure::of));
+            let sum = Figure::sum(parts.iter().copied().map(Figure::from_number));
             sum.text(|sum| sum.to_string()).replace('\u{a0}', " ")
         };
         assert_eq!(text(&[]), "0");

@@ -8,9 +8,9 @@ use super::events::Events;
 use super::figure::{Figure, number};
 use super::groups::{behind, behind_text, has_curve, lag_text, records, state};
 use super::layout::{fact, heading, offset_url, tile, topic_link};
-use super::{table, action_links, curve};
 use super::table::{Column, Listing, cells};
 use super::units::{counted, signed};
+use super::{action_links, curve, table};
 use crate::listener::html::name;
 
 const OFFSETS: &[Column<OffsetStatus>] = &[
@@ -45,7 +45,7 @@ pub(super) fn page(
     listing: &Listing,
     has_console: bool,
 ) -> Html {
-    let actions = html! { @if has_console { (action_links::of_group(&group.id)) } };
+    let actions = html! { @if has_console { (action_links::for_group(&group.id)) } };
     let skipping = has_console.then_some(group.id.as_str());
     let lag = lag_text(&group, |lag| counted(lag as u64, "record", "records"));
     let curve = html! {
@@ -63,7 +63,7 @@ pub(super) fn page(
             @if group.member_count == 0 {
                 p { "The group has no members. Consumers that assign their own partitions are not listed." }
             } @else {
-                (table::of(MEMBERS, None, group.members.iter().map(member)))
+                (table::render(MEMBERS, None, group.members.iter().map(member)))
                 @if more_members > 0 { p.pages { "and " (signed(more_members)) " more" } }
             }
         }
@@ -71,7 +71,7 @@ pub(super) fn page(
             h2 { "Partitions" }
             @if !group.offsets.is_empty() {
                 @let selection = listing.select(group.offsets, OFFSETS);
-                (table::of(OFFSETS, Some(listing), selection.rows.iter().map(|it| partition(it, skipping))))
+                (table::render(OFFSETS, Some(listing), selection.rows.iter().map(|it| partition(it, skipping))))
                 (selection.pages(listing))
             } @else if GroupType::parse(&group.protocol) == GroupType::Share {
                 p { "This page does not show the progress of share groups." }
@@ -79,7 +79,7 @@ pub(super) fn page(
                 p { "The group has not committed an offset yet." }
             }
         }
-        section #events data-live { (events.of_group()) }
+        section #events data-live { (events.group_section()) }
     }
 }
 
@@ -98,10 +98,10 @@ fn partition(offset: &OffsetStatus, skipping: Option<&str>) -> Vec<Html> {
         if_committed(&html! {
             (number(offset.lag))
             @if let Some(group) = skipping.filter(|_| offset.lag > 0) {
-                br; small { (action_links::of_position(group, &offset.topic, offset.partition)) }
+                br; small { (action_links::for_position(group, &offset.topic, offset.partition)) }
             }
         }),
-        if_committed(&behind(Figure::of(offset.lag), offset.behind_ms)),
+        if_committed(&behind(Figure::from_number(offset.lag), offset.behind_ms)),
         html! { @if let Some(id) = &offset.client_id { (name(id)) } },
     ]
 }

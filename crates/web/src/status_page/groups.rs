@@ -47,7 +47,7 @@ pub(super) fn behind_text(group: &GroupStatus) -> String {
 pub(super) fn lag(group: &GroupStatus) -> Figure {
     Figure {
         is_complete: group.is_lag_complete,
-        ..Figure::of(group.lag)
+        ..Figure::from_number(group.lag)
     }
 }
 
@@ -59,7 +59,7 @@ pub(super) fn records(number: f64) -> String {
 /// How far a group with this lag is behind in time, in words.
 pub(super) fn behind(lag: Figure, behind_ms: i64) -> String {
     match behind_ms {
-        _ if lag == Figure::of(0) => "up to date".to_owned(),
+        _ if lag == Figure::from_number(0) => "up to date".to_owned(),
         ..0 => UNKNOWN.to_owned(),
         ms => Figure {
             known: ms as f64,
@@ -84,7 +84,7 @@ pub(super) fn table(
             html! { @if has_curve(group) { (curve::small(&group.curve, "lag over the last few minutes")) } },
         ]
     };
-    table::of(columns, listing, rows.iter().map(row))
+    table::render(columns, listing, rows.iter().map(row))
 }
 
 pub(super) fn has_curve(group: &GroupStatus) -> bool {

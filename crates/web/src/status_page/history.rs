@@ -8,8 +8,8 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use ottla_protocol::declared::ottla_status::GroupStatus;
 use ottla_diagnosis::held_offsets::HeldOffsets;
+use ottla_protocol::declared::ottla_status::GroupStatus;
 use ottla_storage::lock::lock;
 use ottla_telemetry::problem::Problem;
 use ottla_telemetry::topic::{Traffic, TrafficSample};

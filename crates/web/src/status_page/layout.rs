@@ -5,7 +5,7 @@ use std::fmt::Display;
 use maud::{Html, ToHtml, html};
 use ottla_protocol::declared::ottla_status::OffsetStatus;
 
-use super::visitor::Visitor;
+use super::console_user::ConsoleUser;
 use crate::listener::html;
 use crate::listener::html::{Link, link, name, other_paths};
 
@@ -15,14 +15,14 @@ pub(crate) struct Frame {
     pub(crate) node_id: i32,
     pub(crate) cluster_id: String,
     /// Who uses the console. Other readers have no actions.
-    pub(crate) visitor: Option<Visitor>,
+    pub(crate) console_user: Option<ConsoleUser>,
 }
 
 impl Frame {
     /// The sections that the reader has, with the path and title of each.
     fn sections(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
-        let has_console = self.visitor.is_some();
-        let oversees = self.visitor.as_ref().is_none_or(Visitor::oversees);
+        let has_console = self.console_user.is_some();
+        let oversees = self.console_user.as_ref().is_none_or(ConsoleUser::oversees);
         let sections = [
             ("/", "Overview", oversees),
             ("/topics", "Topics", true),
@@ -51,7 +51,7 @@ impl Frame {
                     }
                 }
                 p title={ "cluster " (self.cluster_id) } {
-                    @if let Some(user) = self.visitor.as_ref().and_then(Visitor::user) { (name(user)) " on " }
+                    @if let Some(user) = self.console_user.as_ref().and_then(ConsoleUser::user) { (name(user)) " on " }
                     "node\u{a0}" (self.node_id)
                 }
             }
@@ -59,7 +59,7 @@ impl Frame {
             main { (content) }
             footer {
                 "Ottla " (env!("CARGO_PKG_VERSION")) " · " (other_paths())
-                @if self.visitor.is_none() {
+                @if self.console_user.is_none() {
                     " · " a href=(link("/console")) { "enable the console" }
                 }
             }

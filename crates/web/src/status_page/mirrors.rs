@@ -1,10 +1,10 @@
 //! The tile of the first page for a cluster with mirrors.
 
 use maud::{Html, html};
+use ottla_client::mirror::state::{COPYING, Lag};
+use ottla_diagnosis::group_summary::to_i64;
 use ottla_protocol::declared::ottla_mirror::OttlaMirrorResponse;
 use ottla_protocol::declared::ottla_status::MirrorStatus;
-use ottla_diagnosis::group_summary::to_i64;
-use ottla_client::mirror::state::{COPYING, Lag};
 
 use super::figure::Figure;
 use super::layout;
@@ -14,7 +14,7 @@ use super::units::{counted, duration};
 /// This broker's part of the mirrors.
 pub(super) fn status(report: &OttlaMirrorResponse) -> MirrorStatus {
     let led = report.topics.iter().flat_map(|topic| &topic.partitions);
-    let lag = Lag::of(led.clone());
+    let lag = Lag::from_partitions(led.clone());
     MirrorStatus {
         partitions: report
             .topics

@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use ottla_coordinator::group::lag::Position;
 use ottla_protocol::declared::ottla_status::OffsetStatus;
 use ottla_protocol::ids::{Offset, PartitionIndex};
-use tokio::time::timeout;
 use ottla_runtime::computation::in_order::InOrder;
 use ottla_runtime::computation::spawn;
-use ottla_coordinator::group::lag::Position;
+use tokio::time::timeout;
 
 use super::cluster::Cluster;
 

@@ -37,7 +37,7 @@ pub(super) struct Moves {
 }
 
 impl Moves {
-    pub(super) fn of(cluster: &Cluster<'_>, reports: &Reports) -> Self {
+    pub(super) fn from_reports(cluster: &Cluster<'_>, reports: &Reports) -> Self {
         let topics = cluster.image.topics.from_name("");
         let partitions = topics.flat_map(|topic| {
             topic
@@ -92,7 +92,7 @@ impl Moves {
             @if self.count > 0 {
                 section #moves {
                     h2 { "Reassignments" }
-                    (table::of(COLUMNS, None, self.shown.iter().map(row)))
+                    (table::render(COLUMNS, None, self.shown.iter().map(row)))
                     @if more > 0 { p.note { (counted(more, "more partition is", "more partitions are")) " moving." } }
                 }
             }

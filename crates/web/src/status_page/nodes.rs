@@ -1,9 +1,9 @@
 //! The tables of the brokers and of the voters, with links to the pages of the other nodes.
 
 use maud::{Html, html};
-use ottla_protocol::declared::ottla_status::{DirectoryStatus, HttpListener, NodeStatus};
-use ottla_health::{Controllers, Standing, Voter};
 use ottla_config::Endpoint;
+use ottla_health::{Controllers, Standing, Voter};
+use ottla_protocol::declared::ottla_status::{DirectoryStatus, HttpListener, NodeStatus};
 
 use super::figure::{UNKNOWN, number};
 use super::table;
@@ -116,7 +116,7 @@ pub(super) fn brokers(rows: &[BrokerRow], own: i32) -> Html {
             page,
         ]
     };
-    html! { section #brokers { h2 { "Brokers" } (table::of(BROKERS, None, rows.iter().map(row))) } }
+    html! { section #brokers { h2 { "Brokers" } (table::render(BROKERS, None, rows.iter().map(row))) } }
 }
 
 fn used_percent(directory: &DirectoryStatus) -> f64 {
@@ -174,7 +174,7 @@ pub(super) fn voters(controllers: &Controllers) -> Html {
         section #voters {
             h2 { "Voters" }
             @if let Controllers::Active(voters) = controllers {
-                (table::of(VOTERS, None, voters.iter().map(row)))
+                (table::render(VOTERS, None, voters.iter().map(row)))
             } @else {
                 p { "The voters are unknown, because no active controller has described them." }
             }

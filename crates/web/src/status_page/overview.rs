@@ -3,11 +3,13 @@
 use std::net::SocketAddr;
 
 use maud::{Html, html};
-use ottla_protocol::declared::ottla_status::{ClientStatus, DirectoryStatus, GroupStatus, OttlaStatusRequest};
-use ottla_protocol::ids::BrokerId;
-use ottla_health::{ClusterState, Controllers, Impact, assess, count_quiet, replica_counts};
 use ottla_config::Endpoint;
+use ottla_health::{ClusterState, Controllers, Impact, assess, count_quiet, replica_counts};
 use ottla_metadata::internal_topic;
+use ottla_protocol::declared::ottla_status::{
+    ClientStatus, DirectoryStatus, GroupStatus, OttlaStatusRequest,
+};
+use ottla_protocol::ids::BrokerId;
 use ottla_telemetry::problem::Problem;
 
 use super::cluster::Cluster;
@@ -15,12 +17,12 @@ use super::events::Events;
 use super::figure::Figure;
 use super::layout::tile;
 use super::moves::Moves;
-use super::{nodes, topics, verdict, clients, groups, mirrors, remote_tier};
 use super::nodes::BrokerRow;
 use super::reports::Reports;
 use super::topics::TopicRow;
 use super::units::{bytes, count, counted};
 use super::usage::Usage;
+use super::{clients, groups, mirrors, nodes, remote_tier, topics, verdict};
 use crate::listener::html::link;
 
 /// Number of topics, groups and clients that are shown.
@@ -60,7 +62,7 @@ pub(super) struct Overview {
 
 impl Overview {
     /// Asks all nodes.
-    pub(super) fn of(cluster: &Cluster<'_>, address: Option<SocketAddr>) -> Self {
+    pub(super) fn from_cluster(cluster: &Cluster<'_>, address: Option<SocketAddr>) -> Self {
         let (asked, usage) = (cluster.ask_events(), Usage::ask(cluster, None));
         let lists = cluster.ask_problems();
         let settings = cluster.ask_settings();
@@ -90,7 +92,7 @@ impl Overview {
             .is_cut_off()
             .then(|| verdict::cut_off(cluster.own_id()));
         let events = cluster.events(asked, &|_| true);
-        let verdict = verdict::of_cluster(&state, &reports, &groups, cut_off);
+        let verdict = verdict::cluster_problems(&state, &reports, &groups, cut_off);
 
         let mut topics = cluster.rows(&state.topics, &reports);
         let all_topics = topics.len();
@@ -121,7 +123,7 @@ impl Overview {
             events,
             own_id: cluster.own_id(),
             brokers,
-            moves: Moves::of(cluster, &reports),
+            moves: Moves::from_reports(cluster, &reports),
             controllers: state.controllers,
             size,
             topics,
@@ -130,7 +132,7 @@ impl Overview {
             groups,
             has_all_groups,
             clients: first(reports.clients()),
-            usage: Usage::of(cluster, usage),
+            usage: Usage::from_cluster(cluster, usage),
             reports,
             address,
         }

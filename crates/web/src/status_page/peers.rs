@@ -10,19 +10,19 @@ use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla_protocol::ids::BrokerId;
-use ottla_protocol::kafka_protocol::protocol::Request;
-use ottla_protocol::messages::ApiVersionsRequest;
-use tokio::runtime::Handle;
-use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use ottla_client::other_listeners::OtherListeners;
 use ottla_client::{Brokers, ClientError, Lane, check};
 use ottla_health::Controllers;
+use ottla_metadata::controller_client::ControllerClient;
+use ottla_protocol::ids::BrokerId;
+use ottla_protocol::kafka_protocol::protocol::Request;
+use ottla_protocol::messages::ApiVersionsRequest;
 use ottla_runtime::computation::spawn;
 use ottla_storage::lock::lock;
-use ottla_metadata::controller_client::ControllerClient;
 use ottla_telemetry::problem::Problem;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 /// After this time an answer is late.
 const LATE: Duration = Duration::from_millis(100);
@@ -198,7 +198,7 @@ impl Peers {
                 return Err(Absence::Late);
             };
             Absence::check(response.error_code)?;
-            Ok(Controllers::of(&response))
+            Ok(Controllers::from_quorum(&response))
         };
         let patience = Box::pin(async { sleep(QUORUM_WAIT).await });
         self.start(Peer::ActiveController, Box::pin(answer), patience)

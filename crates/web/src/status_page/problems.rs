@@ -3,19 +3,18 @@
 
 use std::sync::{Arc, Mutex};
 
+use ottla_diagnosis::failing_clients::find_failing_clients;
 use ottla_diagnosis::{deleted_internal_topic, flapping, settings};
 use ottla_health::{Controllers, assess};
-use ottla_storage::lock::lock;
 use ottla_metadata::{internal_topic, topic_validation};
+use ottla_storage::lock::lock;
 use ottla_telemetry::problem::mutes::Mutes;
 use ottla_telemetry::problem::{Problems, Purpose};
 use ottla_telemetry::{Collect, Page};
-use ottla_diagnosis::failing_clients::find_failing_clients;
 
+use super::Pages;
 use super::cluster::Cluster;
 use super::peers::Pending;
-use super::Pages;
-
 
 /// What one scrape leaves for the next, so that none waits for another node.
 #[derive(Default)]
@@ -62,7 +61,6 @@ impl Collect for Pages {
     }
 }
 
-
 impl LastScrape {
     /// Add what the metadata says, and what the active controller has told the previous scrape about the voters.
     fn add_cluster(&self, cluster: &Cluster<'_>, found: &mut Problems) {
@@ -85,6 +83,3 @@ impl LastScrape {
         found.extend(assess(&state).into_iter().map(|finding| finding.problem));
     }
 }
-
-
-

@@ -4,21 +4,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::declared::ottla_status::{ClientStatus, DirectoryStatus, HttpListener, NodeProblem, NodeStatus, OttlaStatusRequest, OttlaStatusResponse, PartitionStatus, TopicStatus, TrafficStatus};
-use ottla_protocol::ids::{Offset, PartitionIndex};
-use ottla_storage::fs::Source;
-use tokio::runtime::Handle;
-use tokio::time::Instant;
-use ottla_diagnosis::group_summary::to_i64;
-use ottla_node::broker::Broker;
 use ottla_client::schema_decoder::SchemaSource;
+use ottla_diagnosis::group_summary::to_i64;
 use ottla_health::DefaultReplicas;
 use ottla_metadata::replication_settings::default_factor;
+use ottla_node::broker::Broker;
 use ottla_partition::log_dirs::LogDirState;
 use ottla_partition::record_count::MarkerSearch;
 use ottla_partition::topic::Topic;
+use ottla_protocol::declared::ottla_status::{
+    ClientStatus, DirectoryStatus, HttpListener, NodeProblem, NodeStatus, OttlaStatusRequest,
+    OttlaStatusResponse, PartitionStatus, TopicStatus, TrafficStatus,
+};
+use ottla_protocol::ids::{Offset, PartitionIndex};
+use ottla_storage::fs::Source;
 use ottla_telemetry::disk::Space;
 use ottla_telemetry::problem::{Subject, sentence};
+use tokio::runtime::Handle;
+use tokio::time::Instant;
 
 use super::history::{Flow, History, Samples, Series};
 use super::reports::merge_clients;
@@ -46,7 +49,7 @@ pub(super) struct Reader<'a> {
 struct ByteBudget(Option<usize>);
 
 impl ByteBudget {
-    const fn of(bytes: usize) -> Self {
+    const fn new(bytes: usize) -> Self {
         Self(Some(bytes))
     }
 
@@ -60,7 +63,7 @@ impl ByteBudget {
 impl Reader<'_> {
     /// The parts that `request` wants.
     pub(super) fn report(&self, request: &OttlaStatusRequest) -> OttlaStatusResponse {
-        let mut budget = ByteBudget::of(match self.broker.config().is_single_node() {
+        let mut budget = ByteBudget::new(match self.broker.config().is_single_node() {
             true => usize::MAX,
             false => MAX_REPORT,
         });
@@ -172,7 +175,7 @@ impl Reader<'_> {
     fn node(&self) -> NodeStatus {
         let (config, partitions) = (self.broker.config(), self.broker.partitions());
         let directories = partitions.dirs().states().map(|(path, state)| {
-            let space = Space::of(path).ok();
+            let space = Space::for_path(path).ok();
             DirectoryStatus {
                 path: path.display().to_string(),
                 is_failed: state == LogDirState::Failed,

@@ -8,18 +8,18 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use maud::{Html, html};
-use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
-use ottla_storage::ReadError;
-use ottla_storage::fs::Source;
-use ottla_node::broker::Broker;
 use ottla_client::filter::Filter;
 use ottla_client::place::Place;
 use ottla_client::schema_decoder::{Decoder, SchemaSource};
 use ottla_client::schema_registry::RegistryClient;
 use ottla_config::BrokerConfig;
+use ottla_node::broker::Broker;
 use ottla_partition::Partition;
 use ottla_partition::topic::Topic;
+use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
 use ottla_security::{Operation, Resource};
+use ottla_storage::ReadError;
+use ottla_storage::fs::Source;
 
 use super::cluster::Cluster;
 use super::peers::Absence;
@@ -59,13 +59,13 @@ const INTERNAL: &str =
 
 /// The page, and whether what it is about exists.
 pub(crate) fn page(cluster: &Cluster<'_>, topic: &Topic, query: &str) -> (Html, bool) {
-    let query = &Query::of(query);
+    let query = &Query::from_query_string(query);
     let is_readable =
         !topic.internal && cluster.allows(Operation::Read, Resource::Topic(&topic.name));
     let view = View {
         topic: &topic.name,
         query,
-        has_actions: is_readable && cluster.visitor.is_some(),
+        has_actions: is_readable && cluster.console_user.is_some(),
     };
     let (records, is_found) = match is_readable.then(|| read(cluster, topic, query)) {
         None if topic.internal => (html! { p { (INTERNAL) } }, false),

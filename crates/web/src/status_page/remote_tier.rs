@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering;
 
 use maud::{Html, html};
+use ottla_diagnosis::group_summary::to_i64;
 use ottla_protocol::declared::ottla_status::TierStatus;
 use ottla_tiering::Tier;
-use ottla_diagnosis::group_summary::to_i64;
 
 use super::figure::Figure;
 use super::layout;

@@ -5,8 +5,10 @@
 
 use std::collections::HashMap;
 
-use ottla_protocol::declared::ottla_status::{ClientStatus, GroupStatus, NodeStatus, OttlaStatusResponse, PartitionStatus, TopicStatus};
 use ottla_health::{PartitionState, TopicState};
+use ottla_protocol::declared::ottla_status::{
+    ClientStatus, GroupStatus, NodeStatus, OttlaStatusResponse, PartitionStatus, TopicStatus,
+};
 
 use super::figure::{Figure, Traffic};
 use super::peers::Absence;
@@ -101,7 +103,7 @@ impl Reports {
                 let partitions = part.partitions.iter();
                 partitions.map(|partition| (*id, partition.index, partition.clone()))
             });
-            let partitions = of_leaders(&topic.partitions, entries);
+            let partitions = leader_entries(&topic.partitions, entries);
             // Consumers may read from followers.
             let mut replicas = topic.partitions.iter().flat_map(|one| &one.replicas);
             let mut traffic = Traffic {
@@ -132,7 +134,7 @@ impl Reports {
             (shards.into_iter().flatten()).map(move |shard| (id, shard.index, shard.groups))
         });
         let mut groups = Groups::default();
-        for (shard, reported) in shards.iter().zip(of_leaders(shards, entries)) {
+        for (shard, reported) in shards.iter().zip(leader_entries(shards, entries)) {
             match reported {
                 Some(reported) => groups.known.extend(reported),
                 None => groups.missing_shards.push(shard.index),
@@ -153,16 +155,15 @@ impl TopicFigures {
     /// The size of one replica of each partition.
     pub(super) fn size(&self) -> Figure {
         let sizes = self.partitions.iter();
-        Figure::sum(
-            sizes
-                .map(|reported| Figure::of(reported.as_ref().map_or(-1, |reported| reported.size))),
-        )
+        Figure::sum(sizes.map(|reported| {
+            Figure::from_number(reported.as_ref().map_or(-1, |reported| reported.size))
+        }))
     }
 }
 
 /// A value for each partition, from entries with broker, partition number and value. While a leader changes, two brokers
 /// may report a partition, or only one that this node does not know as its leader yet.
-fn of_leaders<T>(
+fn leader_entries<T>(
     partitions: &[PartitionState],
     entries: impl Iterator<Item = (i32, i32, T)>,
 ) -> Vec<Option<T>> {

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use maud::{Html, html};
-use ottla_protocol::declared::ottla_status::OttlaStatusRequest;
 use ottla_coordinator::group::partition_for;
+use ottla_protocol::declared::ottla_status::OttlaStatusRequest;
 use ottla_security::{Operation, Resource};
 use ottla_telemetry::events::is_of_group;
 use ottla_telemetry::problem::Problem;
@@ -12,12 +12,15 @@ use ottla_telemetry::problem::Problem;
 use super::cluster::Cluster;
 use super::events::Events;
 use super::layout::Frame;
-use super::{overview, topic, verdict, action_links, clients, group, groups, missing_ends, records, schema, topics, url};
 use super::overview::Overview;
 use super::reports::Reports;
 use super::table::{Listing, ROWS};
 use super::topic::{PartitionRow, TopicDetails};
 use super::usage::Usage;
+use super::{
+    action_links, clients, group, groups, missing_ends, overview, records, schema, topic, topics,
+    url, verdict,
+};
 use crate::listener::html::name;
 use crate::listener::{StatusPage, topic_of_records};
 
@@ -31,11 +34,11 @@ pub(super) fn page(
     path: &str,
     query: &str,
 ) -> StatusPage {
-    let (broker, listing) = (cluster.reader.broker, &Listing::of(query));
+    let (broker, listing) = (cluster.reader.broker, &Listing::from_query_string(query));
     let frame = Frame {
         node_id: cluster.own_id(),
         cluster_id: broker.cluster_id().to_owned(),
-        visitor: cluster.visitor.cloned(),
+        console_user: cluster.console_user.cloned(),
     };
     let page = |section, title: &str, (content, is_found): (Html, bool)| StatusPage {
         is_found,
@@ -70,7 +73,7 @@ pub(super) fn page(
         ("", None, true) => found(
             "/",
             "Overview",
-            overview::page(&Overview::of(cluster, address)),
+            overview::page(&Overview::from_cluster(cluster, address)),
         ),
         ("" | "topics", None, _) => found("/topics", "Topics", topics_page(cluster, listing)),
         ("topics" | RECORDS, Some(topic), _) if !cluster.shows_topic(topic) => missing_topic(topic),
@@ -87,7 +90,7 @@ pub(super) fn page(
             None => missing_topic(topic),
         },
         ("schemas", Some(id), _) if cluster.may_see_records => {
-            let content = schema::page(cluster.reader.schemas, cluster.visitor, id, query);
+            let content = schema::page(cluster.reader.schemas, cluster.console_user, id, query);
             page("/topics", &format!("Schema {id}"), content)
         }
         ("groups", None, _) => found("/groups", "Groups", groups_page(cluster, listing)),
@@ -123,13 +126,15 @@ fn caveats(
     let cut_off = cluster
         .is_cut_off()
         .then(|| verdict::cut_off(cluster.own_id()));
-    let lines = cut_off.into_iter().chain(verdict::of_absences(reports));
+    let lines = cut_off
+        .into_iter()
+        .chain(verdict::absence_problems(reports));
     html! { div #caveats data-live { (verdict::list(&lines.chain(more).collect::<Vec<_>>())) } }
 }
 
 /// Links to the console, for those who have it.
 fn actions(cluster: &Cluster<'_>, links: Html) -> Html {
-    cluster.visitor.map(|_| links).unwrap_or_default()
+    cluster.console_user.map(|_| links).unwrap_or_default()
 }
 
 fn topics_page(cluster: &Cluster<'_>, listing: &Listing) -> Html {
@@ -144,7 +149,7 @@ fn topics_page(cluster: &Cluster<'_>, listing: &Listing) -> Html {
     cluster.add_details(&mut selection.rows, &mut [], None);
     html! {
         (caveats(cluster, &reports, None))
-        (topics::page(&selection, uncounted, listing, &actions(cluster, action_links::of_topics())))
+        (topics::page(&selection, uncounted, listing, &actions(cluster, action_links::for_topics())))
     }
 }
 
@@ -171,9 +176,12 @@ fn topic_page(cluster: &Cluster<'_>, name: &str, listing: &Listing) -> Option<Ht
         .then(|| cluster.expired_records(&topic))
         .flatten();
     let partitions = topic.partitions.into_iter().zip(figures.partitions);
-    let usage = Usage::of(cluster, usage);
+    let usage = Usage::from_cluster(cluster, usage);
     let partitions = partitions.map(|(known, reported)| PartitionRow {
-        rate_in: usage.rates.as_ref().map(|rates| rates.of(known.index)),
+        rate_in: usage
+            .rates
+            .as_ref()
+            .map(|rates| rates.partition_rate(known.index)),
         known,
         reported: reported.unwrap_or_default(),
     });
@@ -189,7 +197,7 @@ fn topic_page(cluster: &Cluster<'_>, name: &str, listing: &Listing) -> Option<Ht
     let events = cluster.events(asked, &|it| it.topic.as_deref() == Some(name));
     Some(html! {
         (caveats)
-        (topic::page(details, &usage, listing, !cluster.is_single_node(), &actions(cluster, action_links::of_topic(name))))
+        (topic::page(details, &usage, listing, !cluster.is_single_node(), &actions(cluster, action_links::for_topic(name))))
         section #events data-live { (events.section()) }
     })
 }
@@ -252,7 +260,7 @@ fn group_page(cluster: &Cluster<'_>, id: &str, listing: &Listing) -> Option<Html
                 groups::restrict(&mut group, |topic| cluster.shows_topic(topic));
             }
             missing_ends::add(cluster, &mut group.offsets);
-            group::page(group, &events, listing, cluster.visitor.is_some())
+            group::page(group, &events, listing, cluster.console_user.is_some())
         }
         None if groups.missing_shards.is_empty() => return None,
         None => group::unknown(id),
@@ -272,7 +280,7 @@ fn clients_page(cluster: &Cluster<'_>, with_usage: bool, listing: &Listing) -> H
         (caveats(cluster, &reports, None))
         @if let Some(usage) = usage {
             h1 { "Clients" }
-            (Usage::of(cluster, usage).page(listing))
+            (Usage::from_cluster(cluster, usage).page(listing))
             (clients::section(connected, is_complete, listing))
         } @else {
             (clients::page(connected, is_complete, listing))

@@ -4,16 +4,16 @@
 //! It asks through Confluent's API, so it works with this broker's registry and with any other.
 
 use maud::{Html, html};
+use ottla_client::schema_decoder::SchemaSource;
+use ottla_client::schema_registry::{escaped, versions_path};
 use ottla_schema::{Code, Error};
 use serde_json::Value;
 use uuid::Uuid;
-use ottla_client::schema_decoder::SchemaSource;
-use ottla_client::schema_registry::{escaped, versions_path};
 
+use super::console_user::ConsoleUser;
 use super::indent::indent;
 use super::layout::schema_url;
 use super::url::parameter;
-use super::visitor::Visitor;
 use crate::listener::html::name;
 use diff::Edit;
 
@@ -49,12 +49,12 @@ struct History {
 /// The page, and false if the schema is known not to exist.
 pub(super) fn page(
     registry: Option<&dyn SchemaSource>,
-    visitor: Option<&Visitor>,
+    console_user: Option<&ConsoleUser>,
     id: &str,
     query: &str,
 ) -> (Html, bool) {
     let subject = parameter(query, "subject").unwrap_or_default();
-    let check = |subject: &str| match visitor.is_none_or(|it| it.may_read_subject(subject)) {
+    let check = |subject: &str| match console_user.is_none_or(|it| it.may_read_subject(subject)) {
         true => Ok(()),
         false => Err(Code::Forbidden.because("you may neither read nor write its topic")),
     };

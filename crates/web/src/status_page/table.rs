@@ -76,7 +76,7 @@ pub(crate) struct Selection<T> {
 
 impl Listing {
     /// Read the query string. What is not understood is ignored.
-    pub(crate) fn of(query: &str) -> Self {
+    pub(crate) fn from_query_string(query: &str) -> Self {
         let sort = parameter(query, "sort").unwrap_or_default();
         let from = parameter(query, "from").and_then(|from| from.parse().ok());
         Self {
@@ -162,7 +162,7 @@ macro_rules! cells {
 pub(crate) use cells;
 
 /// A table. With a `listing`, the titles are links that sort it. Cells beyond the last column are left out.
-pub(crate) fn of<T>(
+pub(crate) fn render<T>(
     columns: &[Column<T>],
     listing: Option<&Listing>,
     rows: impl Iterator<Item = Vec<Html>>,
@@ -229,7 +229,7 @@ mod tests {
 
     fn shown(query: &str) -> (Vec<u32>, String) {
         let rows = (0..250).map(|row| (row, "x")).collect();
-        let listing = Listing::of(query);
+        let listing = Listing::from_query_string(query);
         let selection = listing.select(rows, COLUMNS);
         let rows = selection.rows.iter().map(|(row, _)| *row);
         (rows.collect(), selection.pages(&listing).into_string())
@@ -253,8 +253,14 @@ mod tests {
 
     #[test]
     fn a_title_sorts_and_then_reverses() {
-        let title =
-            |query| of(COLUMNS, Some(&Listing::of(query)), std::iter::empty()).into_string();
+        let title = |query| {
+            render(
+                COLUMNS,
+                Some(&Listing::from_query_string(query)),
+                std::iter::empty(),
+            )
+            .into_string()
+        };
         assert!(title("").contains("<a href=\"?q=&amp;sort=size\">Size</a>"));
         let sorted = title("sort=size");
         assert!(
@@ -268,7 +274,7 @@ mod tests {
 
     #[test]
     fn the_filter_ignores_case() {
-        let listing = Listing::of("q=Ord");
+        let listing = Listing::from_query_string("q=Ord");
         assert!(listing.matches("my-orders") && !listing.matches("or"));
     }
 }

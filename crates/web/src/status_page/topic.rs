@@ -1,17 +1,17 @@
 //! The page of a topic: its traffic, partitions, settings, clients and groups.
 
 use maud::{Html, html};
-use ottla_protocol::declared::ottla_status::{GroupStatus, PartitionStatus};
 use ottla_health::PartitionState;
+use ottla_protocol::declared::ottla_status::{GroupStatus, PartitionStatus};
 
 use super::cluster::is_offline;
 use super::figure::{Figure, number};
-use super::{groups, table};
 use super::layout::{fact, heading, records_url};
 use super::table::{Column, Listing, cells};
 use super::topics::TopicRow;
 use super::units::{bytes, bytes_per_second, count, per_second};
 use super::usage::Usage;
+use super::{groups, table};
 use crate::listener::html::name;
 
 /// A topic with everything that its page shows.
@@ -93,7 +93,7 @@ pub(super) fn page(
                 p { span.tag.warning { "hot" } " " (text) }
             }
         }
-        (usage.of_topic(&row.name))
+        (usage.topic_section(&row.name))
         section #groups data-live {
             h2 { "Consumer groups" }
             @if !topic.groups.is_empty() {
@@ -106,7 +106,7 @@ pub(super) fn page(
         }
         section #rows data-live {
             h2 { (count(partitions as u64)) @if partitions == 1 { " partition" } @else { " partitions" } }
-            (table::of(columns, Some(listing), rows))
+            (table::render(columns, Some(listing), rows))
             (selection.pages(listing))
         }
     }
@@ -127,7 +127,7 @@ fn partition(topic: &TopicRow, row: &PartitionRow, is_hot: bool) -> Vec<Html> {
         number(reported.start),
         number(reported.end),
         number(reported.records),
-        Figure::of(reported.size).text(bytes),
+        Figure::from_number(reported.size).text(bytes),
         row.rate_in.map_or("unknown".to_owned(), bytes_per_second),
         replicas(known),
     ]

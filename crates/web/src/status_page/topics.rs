@@ -94,7 +94,7 @@ pub(super) fn busiest(mut rows: Vec<TopicRow>, count: usize) -> Vec<TopicRow> {
 }
 
 pub(super) fn table(rows: &[TopicRow], listing: Option<&Listing>) -> Html {
-    table::of(COLUMNS, listing, rows.iter().map(row))
+    table::render(COLUMNS, listing, rows.iter().map(row))
 }
 
 fn row(topic: &TopicRow) -> Vec<Html> {

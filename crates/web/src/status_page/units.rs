@@ -5,7 +5,6 @@ use ottla_text::size;
 /// No line break between a number and its unit.
 const SPACE: char = '\u{a0}';
 
-
 /// A whole number with a comma after each group of three digits.
 pub(crate) fn count(number: u64) -> String {
     let digits = number.to_string();

@@ -5,10 +5,10 @@ use std::cmp::Ordering;
 use std::net::IpAddr;
 
 use maud::{Html, html};
-use ottla_protocol::declared::ottla_usage::{OttlaUsageRequest, OttlaUsageResponse, UsageRow};
 use ottla_client::topic_rates::TopicRates;
 use ottla_client::usage_rows;
 use ottla_client::usage_rows::is_troubled;
+use ottla_protocol::declared::ottla_usage::{OttlaUsageRequest, OttlaUsageResponse, UsageRow};
 
 use super::cluster::Cluster;
 use super::layout::{name_or_dash, topic_link};
@@ -77,7 +77,10 @@ impl Usage {
     }
 
     /// Blocks.
-    pub(super) fn of(cluster: &Cluster<'_>, AskedUsage { topic, others }: AskedUsage) -> Self {
+    pub(super) fn from_cluster(
+        cluster: &Cluster<'_>,
+        AskedUsage { topic, others }: AskedUsage,
+    ) -> Self {
         let (broker, topic) = (cluster.reader.broker, topic.as_deref());
         let served = topic.and_then(|name| broker.partitions().topic(name));
         let own = broker.usage.report(topic, served.as_deref());
@@ -174,7 +177,7 @@ impl Usage {
     }
 
     /// The section of a topic's page. Neither writers, readers nor troubled clients crowd out the others.
-    pub(super) fn of_topic(&self, topic: &str) -> Html {
+    pub(super) fn topic_section(&self, topic: &str) -> Html {
         if self.is_hidden {
             return html! {};
         }
@@ -202,7 +205,7 @@ impl Usage {
     }
 
     fn table(&self, rows: &[&UsageRow], listing: Option<&Listing>) -> Html {
-        html! { div.usage { (table::of(COLUMNS, listing, rows.iter().map(|row| self.row(row)))) } }
+        html! { div.usage { (table::render(COLUMNS, listing, rows.iter().map(|row| self.row(row)))) } }
     }
 
     fn row(&self, row: &UsageRow) -> Vec<Html> {

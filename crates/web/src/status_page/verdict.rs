@@ -4,13 +4,13 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use ottla_text::first_of;
 use maud::{Html, html};
-use ottla_protocol::declared::ottla_status::GroupStatus;
 use ottla_health::{Cause, ClusterState, Controllers, Impact, Severity, Standing, explain};
-use ottla_telemetry::problem::broker_ids::listed;
+use ottla_protocol::declared::ottla_status::GroupStatus;
 use ottla_protocol::group_type::GroupType;
+use ottla_telemetry::problem::broker_ids::listed;
 use ottla_telemetry::problem::{Kind, Problem, Subject, named, sentence};
+use ottla_text::first_of;
 
 use super::layout::{group_link, offset_url};
 use super::peers::Absence;
@@ -145,7 +145,7 @@ pub(crate) fn limit_to_evidence(
 }
 
 /// The lines of the overview, the worst first. `cut_off` is the line of this node, if it is cut off.
-pub(crate) fn of_cluster(
+pub(crate) fn cluster_problems(
     cluster: &ClusterState,
     reports: &Reports,
     groups: &Groups,
@@ -162,21 +162,21 @@ pub(crate) fn of_cluster(
             .extend(gaps.map(|it| format!("{} {}", sentence(&it.line()), it.advice))),
         None => lines.extend(gaps),
     }
-    lines.extend(of_cut(reports));
+    lines.extend(cut_problems(reports));
     lines.sort_by_key(|line| (!line.is_urgent, line.severity));
     lines
 }
 
 /// The lines of another page: the brokers that are missing from it.
-pub(crate) fn of_absences(reports: &Reports) -> Vec<Problem> {
+pub(crate) fn absence_problems(reports: &Reports) -> Vec<Problem> {
     let absences = reports.absences().map(|(id, why)| {
         let what = format!("Broker {id} is missing from this page: {}.", why.reason());
         unknown(what, "")
     });
-    absences.chain(of_cut(reports)).collect()
+    absences.chain(cut_problems(reports)).collect()
 }
 
-fn of_cut(reports: &Reports) -> impl Iterator<Item = Problem> {
+fn cut_problems(reports: &Reports) -> impl Iterator<Item = Problem> {
     reports.cut().map(|id| {
         let what = format!("Broker {id} has more rows than fit into its report.");
         unknown(what, "Some are missing here.")
@@ -283,7 +283,7 @@ mod tests {
             &reports,
             HashMap::from([1, 2].map(|id| (id, Ok(Vec::new())))),
         );
-        let lines = of_cluster(&cluster, &reports, groups, None);
+        let lines = cluster_problems(&cluster, &reports, groups, None);
         let html = summary(&cluster.impact(), &lines, None).into_string();
         let texts = lines
             .iter()

@@ -107,7 +107,7 @@ fn check(data: &[u8]) {
 fn is_accepted(name: &str, message: &[u8]) -> bool {
     let image = MetadataImage::default();
     let listener = SITE.config.sasl_listener(name).expect("a SASL listener");
-    let keys = SITE.keys.of_listener(name).map(|keys| &**keys);
+    let keys = SITE.keys.for_listener(name).map(|keys| &**keys);
     let mut authenticator = SaslServerAuthenticator::new(listener, keys, None);
     // After version 0 a message comes without a Kafka header.
     let request = SaslHandshakeRequest::default().with_mechanism("OAUTHBEARER".to_owned().into());

@@ -138,7 +138,7 @@ impl Program {
     }
 
     fn one(&self, size: usize) -> Vec<Record> {
-        vec![Record::of(incompressible(size), self.records[0].timestamp)]
+        vec![Record::new(incompressible(size), self.records[0].timestamp)]
     }
 
     fn round_trip(&self, codec: &str) -> Outcome {

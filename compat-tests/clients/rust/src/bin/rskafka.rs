@@ -145,7 +145,7 @@ impl Program {
     }
 
     fn large_record(&self) -> Outcome {
-        let one = Record::of(incompressible(900_000), self.records[0].timestamp);
+        let one = Record::new(incompressible(900_000), self.records[0].timestamp);
         self.runtime.block_on(self.write_and_read("large", &[one], "none"))
     }
 

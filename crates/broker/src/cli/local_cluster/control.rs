@@ -16,16 +16,16 @@ use hyper::service::service_fn;
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use nix::sys::signal::Signal;
-use serde_json::{Value, json};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
-use tokio::time::timeout;
-use ottla_runtime::computation::spawn;
 use ottla_config::units;
 use ottla_node::faults::named::Named;
 use ottla_node::faults::rule::Rule;
 use ottla_node::faults::rules::Rules;
+use ottla_runtime::computation::spawn;
 use ottla_web::listener;
+use serde_json::{Value, json};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::node::Node;
 

@@ -12,13 +12,13 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use ottla_cli::node_command::ServeArgs;
 use ottla_cli::printable::printable;
-use serde_json::Value;
-use tokio::net::TcpSocket;
-use tokio::sync::watch;
 use ottla_config::{BrokerConfig, schema_registry};
 use ottla_node::faults::link;
 use ottla_node::faults::rules::Rules;
 use ottla_storage::lock::lock;
+use serde_json::Value;
+use tokio::net::TcpSocket;
+use tokio::sync::watch;
 
 use super::ports;
 

@@ -1,15 +1,17 @@
 //! The records of a batch as lines. Keys and values are printed as text, or decoded in internal topics.
 
-use ottla_protocol::record::legacy_record::MAGIC_V0;
-use ottla_protocol::record::record::Record;
-use ottla_protocol::record::{BatchHeader, ControlType, EndTxnMarker, LegacyBatch, RecordError, RecordReader};
-use serde_json::{Value, json};
 use ottla_coordinator::group::records::{DecodeError, GroupRecord};
 use ottla_coordinator::record::CoordinatorRecord;
 use ottla_coordinator::share::records::ShareRecord;
 use ottla_metadata::record::MetadataRecord;
 use ottla_metadata::record::control::ControlRecord;
 use ottla_metadata::record::json::{control_to_json, to_json};
+use ottla_protocol::record::legacy_record::MAGIC_V0;
+use ottla_protocol::record::record::Record;
+use ottla_protocol::record::{
+    BatchHeader, ControlType, EndTxnMarker, LegacyBatch, RecordError, RecordReader,
+};
+use serde_json::{Value, json};
 
 use super::line::Line;
 

@@ -2,15 +2,15 @@
 //! is done with it reaches the originals.
 
 use std::collections::BTreeSet;
-use std::{fs, io};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, io};
 
+use ottla_metadata::format::METADATA_DIR;
 use ottla_storage::fs::{Entry, EntryKind, File, Fs, LockError, LockGuard, OpenMode, OsFs, Stat};
 use ottla_storage::log_dir::LOCK_FILE;
 use tempfile::TempDir;
-use ottla_metadata::format::METADATA_DIR;
 
 /// Larger files in a data directory, such as the journal, are only read together with the logs of the partitions.
 const MAX_SMALL_FILE: u64 = 1 << 20;
@@ -21,7 +21,7 @@ pub(super) struct CopyFs {
 
 impl CopyFs {
     /// Copies the small files and the metadata log of each directory that exists. Partitions get empty directories.
-    pub(super) fn of(data_dirs: &[PathBuf]) -> io::Result<Self> {
+    pub(super) fn from_dirs(data_dirs: &[PathBuf]) -> io::Result<Self> {
         // The metadata has secrets.
         let private = fs::Permissions::from_mode(0o700);
         let root = tempfile::Builder::new().permissions(private).tempdir()?;
@@ -169,7 +169,7 @@ mod tests {
         std::os::unix::fs::symlink(&data, &link).unwrap();
         let upwards = PathBuf::from("/missing/../../../..").join(data.strip_prefix("/").unwrap());
         for name in [&data, &link, &upwards] {
-            let copy = CopyFs::of(std::slice::from_ref(&link)).unwrap();
+            let copy = CopyFs::from_dirs(std::slice::from_ref(&link)).unwrap();
             let read = || read_small(&copy, &original, 10).unwrap().unwrap();
             assert_eq!(read(), b"old");
             write_atomically(&copy, &name.join(METADATA_DIR).join("quorum-state"), b"new").unwrap();

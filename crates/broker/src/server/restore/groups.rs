@@ -9,11 +9,13 @@
 use std::io;
 use std::sync::Arc;
 
-use uuid::Uuid;
 use ottla_coordinator::group::GroupShard;
-use ottla_coordinator::group::config::{ConsumerTimings, DynamicConfigs, GroupConfig, MigrationPolicy, ShareTimings, StreamsSettings};
+use ottla_coordinator::group::config::{
+    ConsumerTimings, DynamicConfigs, GroupConfig, MigrationPolicy, ShareTimings, StreamsSettings,
+};
 use ottla_coordinator::group::topics::NoTopics;
 use ottla_coordinator::shard::{Deadline, Effect, Now, Shard};
+use uuid::Uuid;
 
 use super::ShardLog;
 

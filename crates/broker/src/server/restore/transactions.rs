@@ -7,12 +7,12 @@
 use std::io;
 use std::sync::Arc;
 
-use ottla_protocol::ids::{ProducerEpoch, ProducerId, Timestamp};
 use ottla_config::BrokerConfig;
 use ottla_coordinator::transaction::TransactionShard;
 use ottla_coordinator::transaction::coordinator::transaction_config;
 use ottla_coordinator::transaction::metadata::{EPOCH_BUMP_LEVEL, TransactionMetadata};
 use ottla_coordinator::transaction::state::TransactionState;
+use ottla_protocol::ids::{ProducerEpoch, ProducerId, Timestamp};
 
 use super::ShardLog;
 

@@ -29,7 +29,7 @@ impl Running {
     fn comes_to_say(&self, words: &str) {
         let mut lines = Vec::<String>::new();
         while !lines.last().is_some_and(|line| line.contains(words)) {
-            let line = self.errors.recv_timeout(Self::PATIENCE);
+            let line = self.errors.recv_timeout(Self::TIMEOUT);
             lines.push(line.unwrap_or_else(|_| panic!("no {words:?} in {lines:?}")));
         }
     }

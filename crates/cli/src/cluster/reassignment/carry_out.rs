@@ -3,19 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_client::{Client, Move, Retry, TIMEOUT};
+use ottla_controller::planner::{Disk, MAX_FILL};
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_telemetry::events::words::rough_span;
 use ottla_text::size;
 use tokio::time::timeout;
-use ottla_client::{Client, Move, PATIENCE, Retry};
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_controller::planner::{Disk, MAX_FILL};
-use ottla_telemetry::events::words::rough_span;
 
 use super::Plan;
 use super::stall::{NewReplica, NewReplicas, StallDetector};
 use super::steps::{Place, Step};
-use crate::cluster::{cordon, disks};
 use crate::cluster::disks::{Directory, Disks};
 use crate::cluster::layout::Layout;
+use crate::cluster::{cordon, disks};
 use crate::connect::CommandError;
 use crate::progress::Progress;
 
@@ -141,7 +141,7 @@ impl Plan {
         self.throttle.remove(client).await?;
         self.confirm(client, &[]).await?;
         self.confirm_directories(client).await?;
-        match client.elect_preferred(&self.leaders, PATIENCE).await? {
+        match client.elect_preferred(&self.leaders, TIMEOUT).await? {
             0 => {}
             left => eprintln!(
                 "{left} partitions get their preferred leader when it is in sync: from the controllers, or by `ottla cluster rebalance --execute`."
@@ -189,7 +189,7 @@ impl Plan {
             .filter(|_| with_disks)
             .flat_map(|it| &it.to);
         for id in BTreeSet::from_iter(targets.map(|(broker, _)| *broker)) {
-            match disks::of_broker(client, id).await {
+            match disks::broker_directories(client, id).await {
                 Ok(dirs) => _ = disks.insert(id, dirs),
                 Err(_) => silent.push(id),
             }
@@ -301,7 +301,7 @@ impl Plan {
             .flat_map(|(one, leader)| one.added().into_iter().chain([leader]));
         let mut disks = Disks::new();
         for id in BTreeSet::from_iter(brokers.filter(|id| self.layout.is_running(*id))) {
-            if let Ok(Ok(dirs)) = timeout(INTERVAL, disks::of_broker(client, id)).await {
+            if let Ok(Ok(dirs)) = timeout(INTERVAL, disks::broker_directories(client, id)).await {
                 disks.insert(id, dirs);
             }
         }
@@ -368,7 +368,7 @@ impl Plan {
 
     /// Checks that partitions are where the plan has them by now: somebody may have cancelled or changed a move.
     async fn confirm(&self, client: &Client, running: &[Move]) -> Result<(), CommandError> {
-        let mut retry = Retry::within(PATIENCE);
+        let mut retry = Retry::within(TIMEOUT);
         loop {
             let layout = Layout::read(client).await?;
             let differs = |step: &&Step| {

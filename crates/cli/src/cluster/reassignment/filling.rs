@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use ottla_controller::planner::{Disk, MAX_FILL, outliers, plan_directories};
 use ottla_protocol::ids::TopicPartition;
 use ottla_text::size;
-use ottla_controller::planner::{Disk, MAX_FILL, outliers, plan_directories};
 
 use crate::cluster::disks::{Disks, place_of};
 
@@ -27,7 +27,7 @@ pub(super) struct Replica<'a> {
 impl<'a> Filling<'a> {
     /// `partitions` are in order, each with its brokers. Replicas that do not exist yet get a directory. The others change
     /// theirs only if `evens_out` is set.
-    pub(super) fn of(
+    pub(super) fn new(
         disks: &'a Disks,
         partitions: impl Iterator<Item = (Replica<'a>, &'a [i32])>,
         evens_out: bool,

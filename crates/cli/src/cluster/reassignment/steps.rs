@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use ottla_protocol::ids::TopicPartition;
 use ottla_client::Move;
 use ottla_controller::planner::Disk;
+use ottla_protocol::ids::TopicPartition;
 
 /// A broker, and the path of one of its data directories.
 pub(super) type Place = (i32, String);

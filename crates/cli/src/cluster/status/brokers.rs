@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_client::{Client, ClientError, Connection, TIMEOUT, check};
+use ottla_config::Endpoint;
+use ottla_health::Standing;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_diagnosis::{OttlaDiagnosisRequest, OttlaDiagnosisResponse};
 use ottla_protocol::declared::ottla_problems::OttlaProblemsRequest;
 use ottla_protocol::messages::{BrokerId, MetadataResponse};
-use tokio::time::{Instant, timeout};
-use ottla_client::{Client, ClientError, Connection, PATIENCE, check};
-use ottla_health::Standing;
 use ottla_telemetry::problem::log_dirs::offline_directory;
-use ottla_config::Endpoint;
 use ottla_telemetry::problem::{Kind, Problem, Subject, wire};
+use tokio::time::{Instant, timeout};
 
 use crate::cluster::layout;
 use crate::log_dirs;
@@ -58,7 +58,7 @@ pub(super) async fn ask(client: &Client, id: i32) -> Report {
     let connection = match client.open(BrokerId(id)).await {
         Ok(connection) => connection,
         Err(error) => {
-            report.has_waited = began.elapsed() >= PATIENCE / 2;
+            report.has_waited = began.elapsed() >= TIMEOUT / 2;
             report.is_unconnected = !matches!(
                 error,
                 ClientError::Timeout { .. } | ClientError::Login { .. }

@@ -2,9 +2,9 @@
 
 use std::io::{IsTerminal, Write, stdout};
 
-use serde_json::{Value, json};
 use ottla_health::{Cause, Controllers, Severity, assess, count_quiet, explain};
 use ottla_telemetry::problem::Problem;
+use serde_json::{Value, json};
 
 use super::Status;
 use crate::printable::printable;

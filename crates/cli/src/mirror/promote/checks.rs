@@ -3,16 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
-use ottla_protocol::declared::ottla_mirror::{MirrorPartition, MirrorTopic, OttlaMirrorRequest};
-use ottla_protocol::ids::Offset;
-use regex::Regex;
-use ottla_client::{configs, Client, ClientError, OffsetSpec, still_trying, topic_name, topic_partition};
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_runtime::computation::in_order::InOrder;
+use ottla_client::mirror::source_topic::{
+    describe_if_offered, is_internal, leaders, name_of, shadowed,
+};
+use ottla_client::mirror::state::{COPYING, STARTING, STOPPED};
+use ottla_client::{
+    Client, ClientError, OffsetSpec, configs, still_trying, topic_name, topic_partition,
+};
 use ottla_config::mirror_source::pattern;
 use ottla_config::mirror_topic::SOURCE;
-use ottla_client::mirror::state::{COPYING, STARTING, STOPPED};
-use ottla_client::mirror::source_topic::{describe_if_offered, is_internal, leaders, name_of, shadowed};
+use ottla_protocol::declared::ottla_mirror::{MirrorPartition, MirrorTopic, OttlaMirrorRequest};
+use ottla_protocol::ids::Offset;
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_runtime::computation::in_order::InOrder;
+use regex::Regex;
 
 use super::PromoteArgs;
 use super::groups::{GroupChecks, UNREAD_QUIET};

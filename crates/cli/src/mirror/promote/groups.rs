@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use ottla_protocol::ResponseError;
-use regex::Regex;
-use ottla_client::{Client, ClientError, topic_name, topic_partition};
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_config::topic_name::OFFSETS_TOPIC;
 use ottla_client::mirror::group_mismatch::{BothSides, Cause};
 use ottla_client::mirror::source_group;
 use ottla_client::mirror::source_group::GroupOffsets;
+use ottla_client::{Client, ClientError, topic_name, topic_partition};
+use ottla_config::topic_name::OFFSETS_TOPIC;
+use ottla_protocol::ResponseError;
+use ottla_runtime::clock::{Clock, SystemClock};
+use regex::Regex;
 
 use super::PromoteArgs;
 use super::obstacle::{Ends, Obstacle, QUIET};

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ottla_config::topic_name;
 use ottla_protocol::ids::{Offset, TopicPartition};
 use ottla_storage::backup::{BackupLog, Committed};
 use ottla_storage::fs::OpenMode;
 use ottla_storage::inspect::{BatchWalk, FileKind};
 use ottla_storage::log_dir::DirName;
 use ottla_storage::{Fs, OsFs, TailKind, partition_metadata};
-use ottla_config::topic_name;
 
 use super::Source;
 use crate::exit::Exit;
@@ -85,7 +85,7 @@ fn files_of(dir: &Path) -> io::Result<Vec<(Offset, PathBuf)>> {
     let mut segments = Vec::new();
     for entry in OsFs.list(dir)? {
         let path = dir.join(&entry.name);
-        if let FileKind::Log(base) = FileKind::of(&path) {
+        if let FileKind::Log(base) = FileKind::from_path(&path) {
             segments.push((base, path));
         } else if suffixes.iter().any(|suffix| entry.name.ends_with(suffix)) {
             let file = OsFs.open(&path, OpenMode::Read)?;

@@ -5,8 +5,8 @@
 //! Apache Kafka, a replica loses its eligibility when it is removed, and keeps it when `min.insync.replicas` changes while
 //! there is no leader.
 
-use ottla_protocol::ids::BrokerId;
 use ottla_metadata::image::PartitionRegistration;
+use ottla_protocol::ids::BrokerId;
 
 use super::ElectionRules;
 

@@ -5,9 +5,9 @@
 //! Any other replica may have lost records. It is elected only with `unclean.leader.election.enable`, or on request.
 //! One that a reassignment is still copying needs the request: its election would go on to delete the source.
 
-use ottla_protocol::ids::BrokerId;
 use ottla_metadata::image::PartitionRegistration;
 use ottla_metadata::record::NO_LEADER;
+use ottla_protocol::ids::BrokerId;
 
 use super::{Choice, ElectionRules};
 

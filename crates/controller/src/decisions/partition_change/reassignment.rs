@@ -4,8 +4,8 @@
 //! their union, with `adding` for all that are not original and `removing` for all that are not in the target. A second
 //! reassignment replaces only the target, so a replica that the first one has added can be in both lists.
 
-use ottla_protocol::ids::BrokerId;
 use ottla_metadata::image::PartitionRegistration;
+use ottla_protocol::ids::BrokerId;
 
 /// The replicas that a partition should have, before any election.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub(in crate::decisions) struct Target {
 
 impl Target {
     /// The current replicas of `partition`.
-    pub(in crate::decisions) fn of(partition: &PartitionRegistration) -> Self {
+    pub(in crate::decisions) fn from_partition(partition: &PartitionRegistration) -> Self {
         Self {
             replicas: partition.replicas.clone(),
             isr: partition.isr.clone(),

@@ -1,6 +1,6 @@
+use ottla_metadata::image::ClientQuotaEntity;
 use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use ottla_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
-use ottla_metadata::image::ClientQuotaEntity;
 
 use super::*;
 

@@ -1,10 +1,14 @@
 //! Demotions and cordons beside assignments that clients choose.
 
-use ottla_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use ottla_protocol::messages::elect_leaders_request::TopicPartitions;
-use ottla_protocol::messages::{AlterPartitionReassignmentsRequest, ElectLeadersRequest, TopicName};
 use ottla_config::healing::DEMOTED_BROKERS;
 use ottla_metadata::record::ConfigRecord;
+use ottla_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use ottla_protocol::messages::elect_leaders_request::TopicPartitions;
+use ottla_protocol::messages::{
+    AlterPartitionReassignmentsRequest, ElectLeadersRequest, TopicName,
+};
 
 use super::*;
 

@@ -1,7 +1,7 @@
-use ottla_protocol::messages::elect_leaders_request::TopicPartitions;
-use ottla_protocol::messages::{ElectLeadersRequest, TopicName};
 use ottla_metadata::image::ConfigResourceType;
 use ottla_metadata::record::{ConfigRecord, PartitionChangeRecord};
+use ottla_protocol::messages::elect_leaders_request::TopicPartitions;
+use ottla_protocol::messages::{ElectLeadersRequest, TopicName};
 
 use super::*;
 

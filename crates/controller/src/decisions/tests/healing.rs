@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::declared::ottla_disks::{OttlaDisksRequest, ReportedDisk, ReportedReplica};
-use ottla_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use ottla_protocol::messages::{AlterPartitionReassignmentsRequest, TopicName};
 use ottla_config::healing::HealingSettings;
 use ottla_metadata::record::ConfigRecord;
+use ottla_protocol::declared::ottla_disks::{OttlaDisksRequest, ReportedDisk, ReportedReplica};
+use ottla_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use ottla_protocol::messages::{AlterPartitionReassignmentsRequest, TopicName};
 use ottla_telemetry::problem::Kind;
 
 use super::*;
@@ -156,7 +158,7 @@ impl Watched {
         };
         (self.healer).look(
             &view,
-            HealingSettings::of(&image.configs.layers(view.config, &())),
+            HealingSettings::from_layers(&image.configs.layers(view.config, &())),
         )
     }
 

@@ -2,15 +2,22 @@
 
 use std::time::Duration;
 
-use ottla_protocol::declared::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
-use ottla_protocol::messages::{assign_replicas_to_dirs_request as assign, AlterPartitionRequest, AssignReplicasToDirsRequest, ControllerRegistrationRequest, CreateTopicsRequest, IncrementalAlterConfigsRequest, UnregisterBrokerRequest, UpdateFeaturesRequest, alter_partition_request as alter};
-use ottla_protocol::messages::broker_registration_request::Listener;
-use ottla_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
-use ottla_protocol::testing::{Random, seeds};
 use ottla_metadata::image::BrokerRegistration;
 use ottla_metadata::record::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED, NO_LEADER};
+use ottla_protocol::declared::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+use ottla_protocol::messages::broker_registration_request::Listener;
+use ottla_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
+use ottla_protocol::messages::{
+    AlterPartitionRequest, AssignReplicasToDirsRequest, ControllerRegistrationRequest,
+    CreateTopicsRequest, IncrementalAlterConfigsRequest, UnregisterBrokerRequest,
+    UpdateFeaturesRequest, alter_partition_request as alter,
+    assign_replicas_to_dirs_request as assign,
+};
+use ottla_protocol::testing::{Random, seeds};
 
 use super::*;
 

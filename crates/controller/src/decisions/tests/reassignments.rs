@@ -1,8 +1,10 @@
-use ottla_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use ottla_protocol::messages::{AlterPartitionReassignmentsRequest, TopicName};
 use ottla_config::healing::DEMOTED_BROKERS;
 use ottla_metadata::image::ConfigResourceType;
 use ottla_metadata::record::{ConfigRecord, PartitionChangeRecord};
+use ottla_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use ottla_protocol::messages::{AlterPartitionReassignmentsRequest, TopicName};
 
 use super::*;
 

@@ -1,7 +1,7 @@
-use ottla_protocol::messages::create_topics_request::CreatableTopic;
-use ottla_protocol::messages::{CreateTopicsRequest, UnregisterControllerRequest};
 use ottla_metadata::image::LeaderRecoveryState;
 use ottla_metadata::record::{NO_LEADER, RegisterControllerRecord};
+use ottla_protocol::messages::create_topics_request::CreatableTopic;
+use ottla_protocol::messages::{CreateTopicsRequest, UnregisterControllerRequest};
 
 use super::*;
 

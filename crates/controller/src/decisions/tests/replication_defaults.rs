@@ -1,13 +1,13 @@
 //! The replication factor and `min.insync.replicas` of clusters that form, grow and are upgraded.
 
-use ottla_protocol::messages::CreateTopicsRequest;
-use ottla_protocol::messages::create_topics_request::CreatableTopic;
-use ottla_protocol::testing::{Random, seeds};
+use ottla_config::topic_name::OFFSETS_TOPIC;
 use ottla_metadata::image::ConfigResourceType;
 use ottla_metadata::record::ConfigRecord;
 use ottla_metadata::replication_settings;
 use ottla_metadata::replication_settings::{DEFAULT_FACTOR, MIN_ISR, OFFSETS_FACTOR};
-use ottla_config::topic_name::OFFSETS_TOPIC;
+use ottla_protocol::messages::CreateTopicsRequest;
+use ottla_protocol::messages::create_topics_request::CreatableTopic;
+use ottla_protocol::testing::{Random, seeds};
 
 use super::*;
 

@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use ottla_metadata::features::FLUSH_FEATURE;
+use ottla_metadata::features::LIVENESS_INTERVAL;
 use ottla_metadata::features::MAJORITY_FEATURE;
 use ottla_metadata::features::PRESENCE_FEATURE;
-use ottla_metadata::features::PRESENCE_INTERVAL;
-use ottla_protocol::declared::ottla_presence::{INCOMPLETE, OttlaEpochStart, OttlaReplicaLog, RESTARTED, UNINTERRUPTED, UNSYNCED};
-use ottla_protocol::ids::LeaderEpoch;
-use ottla_protocol::messages::ElectLeadersRequest;
 use ottla_metadata::image::ConfigResourceType;
 use ottla_metadata::record::{ConfigRecord, NO_LEADER, PartitionChangeRecord};
+use ottla_protocol::declared::ottla_presence::{
+    INCOMPLETE, OttlaEpochStart, OttlaReplicaLog, RESTARTED, UNINTERRUPTED, UNSYNCED,
+};
+use ottla_protocol::ids::LeaderEpoch;
+use ottla_protocol::messages::ElectLeadersRequest;
 
 use super::world::{SESSION, TOPIC, address};
 use super::*;
@@ -106,8 +108,8 @@ impl World {
     }
 
     fn pass(&mut self, ms: u128) {
-        for _ in 0..ms / PRESENCE_INTERVAL.as_millis() {
-            self.time += PRESENCE_INTERVAL;
+        for _ in 0..ms / LIVENESS_INTERVAL.as_millis() {
+            self.time += LIVENESS_INTERVAL;
             (1..=3).for_each(|broker| self.work(broker));
             self.fence_and_elect();
         }
@@ -176,7 +178,7 @@ fn all_disks() -> impl Iterator<Item = [Disk; 3]> {
 }
 
 #[test]
-fn of_brokers_that_return_together_the_one_with_most_records_leads() {
+fn among_brokers_that_return_together_the_one_with_most_records_leads() {
     for (disks, order) in all_disks().flat_map(|disks| ORDERS.map(|order| (disks, order))) {
         for min_isr in [1, 2] {
             let mut world = World::new(true, min_isr, &[PRESENCE_FEATURE, FLUSH_FEATURE]);

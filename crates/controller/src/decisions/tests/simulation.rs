@@ -19,10 +19,10 @@ use ottla_metadata::features::FLUSH_FEATURE;
 use ottla_metadata::features::MAJORITY_FEATURE;
 use ottla_metadata::features::PRESENCE_FEATURE;
 use ottla_metadata::features::REASSIGNMENT_FEATURE;
-use ottla_protocol::declared::ottla_presence::UNINTERRUPTED;
-use ottla_protocol::testing::{Random, seeds};
 use ottla_metadata::image::LeaderRecoveryState;
 use ottla_metadata::record::{ControllerFeature, RegisterControllerRecord};
+use ottla_protocol::declared::ottla_presence::UNINTERRUPTED;
+use ottla_protocol::testing::{Random, seeds};
 
 use self::step::{Impairment, Sequence, Step};
 use super::world::{TOPIC, World};

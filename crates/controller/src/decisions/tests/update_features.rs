@@ -1,7 +1,7 @@
 use ottla_metadata::features::FORMER_VOTER_FEATURE;
+use ottla_metadata::record::{ControllerFeature, RegisterControllerRecord};
 use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
 use ottla_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
-use ottla_metadata::record::{ControllerFeature, RegisterControllerRecord};
 
 use super::*;
 

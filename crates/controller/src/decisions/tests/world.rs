@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use ottla_metadata::format::ELR_FEATURE;
 use ottla_protocol::declared::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::declared::ottla_presence::{OttlaPresenceRequest, OttlaReplicaLog};
-use ottla_metadata::format::ELR_FEATURE;
 
 use super::*;
 use crate::decisions::fencing::Failure;

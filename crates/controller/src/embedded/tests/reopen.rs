@@ -3,14 +3,18 @@
 
 use std::path::Path;
 
-use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use ottla_protocol::messages::{CreatePartitionsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest, TopicName};
-use ottla_storage::fs::{Fs, OsFs};
-use proptest::prelude::*;
 use ottla_metadata::format::{METADATA_DIR, activation_records, feature_records, format};
 use ottla_metadata::quorum::Identity;
 use ottla_metadata::record::MetadataVersion;
+use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use ottla_protocol::messages::{
+    CreatePartitionsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest, TopicName,
+};
+use ottla_storage::fs::{Fs, OsFs};
+use proptest::prelude::*;
 
 use super::*;
 use crate::raft_log::{LogReplay, MetadataLog, MetadataLogConfig};

@@ -22,7 +22,7 @@ struct Cluster {
 
 impl Cluster {
     /// The disks are so large that they limit nothing.
-    fn of(racks: &[usize], topics: &[Topic], bytes: impl FnMut(usize) -> u64) -> Self {
+    fn from_topics(racks: &[usize], topics: &[Topic], bytes: impl FnMut(usize) -> u64) -> Self {
         let name = |(at, topic): (usize, &Topic)| vec![format!("t{at}"); topic.len()];
         let replicas = topics.concat();
         Self {
@@ -115,13 +115,16 @@ fn any_cluster(random: &mut Random, racks: usize) -> (Cluster, Vec<Topic>) {
     let used = 1 + random.index(count);
     let factors = [(); 2].map(|()| 1 + random.index(used.min(3)));
     let topics = topics(random, used, &factors);
-    (Cluster::of(&racks, &topics, |_| any_size(random)), topics)
+    (
+        Cluster::from_topics(&racks, &topics, |_| any_size(random)),
+        topics,
+    )
 }
 
 #[test]
 fn brokers_with_equal_counts_swap_full_replicas_for_empty_ones() {
     let topic: Topic = (0..8).map(|at| vec![at % 4]).collect();
-    let before = Cluster::of(&[0; 4], &[topic.clone(), topic], |at| {
+    let before = Cluster::from_topics(&[0; 4], &[topic.clone(), topic], |at| {
         if at % 4 < 2 { 10 * MB } else { 0 }
     });
     assert_eq!(before.loads(), [40 * MB, 40 * MB, 0, 0]);
@@ -178,7 +181,7 @@ fn many_partitions_end_within_a_tenth_of_the_mean_for_little_more_than_the_least
         let all: Topic = (0..60 * count).map(spread).collect();
         let topics: Vec<Topic> = all.chunks(per_topic).map(<[_]>::to_vec).collect();
         let heavier = |at: usize| if at.is_multiple_of(used) { 4 } else { 1 };
-        let mut before = Cluster::of(&vec![0; count], &topics, |at| {
+        let mut before = Cluster::from_topics(&vec![0; count], &topics, |at| {
             heavier(at) * any_size(&mut random)
         });
         before.sizes[1] += before.sizes[1] / 2;
@@ -225,11 +228,12 @@ fn no_disk_is_filled_beyond_its_limit_and_the_moves_nearly_always_have_an_order(
 #[test]
 fn a_full_broker_gives_before_it_takes() {
     let topic: Topic = (0..20).map(|at| vec![at % 2]).collect();
-    let mut before = Cluster::of(
-        &[0; 2],
-        &[topic],
-        |at| if at % 2 == 0 { 95 * MB } else { MB },
-    );
+    let mut before =
+        Cluster::from_topics(
+            &[0; 2],
+            &[topic],
+            |at| if at % 2 == 0 { 95 * MB } else { MB },
+        );
     before.sizes = vec![1000 * MB; 2];
     let after = before.balanced();
     assert!(after.is_even() && before.reaches(&after));
@@ -240,7 +244,7 @@ fn a_full_broker_gives_before_it_takes() {
 fn beside_a_partition_that_is_too_large_the_other_brokers_are_still_evened_out() {
     let topic: Topic = (0..12).map(|at| vec![at % 3]).collect();
     let size = |at: usize| [if at == 0 { 1000 } else { 0 }, 100, 0][at % 3] * MB;
-    let after = Cluster::of(&[0; 3], &[topic], size).balanced();
+    let after = Cluster::from_topics(&[0; 3], &[topic], size).balanced();
     assert_eq!(after.loads(), [1000 * MB, 200 * MB, 200 * MB]);
     assert!(!after.is_even());
 }
@@ -256,7 +260,7 @@ fn a_demoted_broker_leads_only_what_no_other_has() {
             assert_eq!(replicas.last(), Some(&0), "seed {seed}");
         }
     }
-    let last = Cluster::of(&[0; 3], &[vec![vec![1, 2, 0]; 9]], |_| MB);
+    let last = Cluster::from_topics(&[0; 3], &[vec![vec![1, 2, 0]; 9]], |_| MB);
     let again = plan(&last.partitions(), &last.brokers(), Scope::Leaders);
     assert_eq!(led_by(&again, 0), 3);
 }
@@ -300,7 +304,8 @@ fn the_directories_of_a_broker_are_evened_out_by_their_sizes() {
 
 #[test]
 fn a_replacement_keeps_the_racks_and_the_room_or_names_what_is_lacking() {
-    let mut cluster = Cluster::of(&[1, 1, 2, 2, 3], &[vec![vec![0, 2, 4]; 3]], |_| 300 * MB);
+    let mut cluster =
+        Cluster::from_topics(&[1, 1, 2, 2, 3], &[vec![vec![0, 2, 4]; 3]], |_| 300 * MB);
     cluster.sizes = vec![1000 * MB; 5];
     let mut brokers = cluster.brokers();
     let mut replacements = Replacements::new(&cluster.partitions(), &brokers);
@@ -327,7 +332,7 @@ fn the_steps_of_trading_grow_with_the_replicas() {
         let mut random = Random(1);
         let all: Topic = (0..count).map(|at| vec![(at % 8) as i32]).collect();
         let topics: Vec<Topic> = all.chunks(4).map(<[_]>::to_vec).collect();
-        let before = Cluster::of(&[0; 8], &topics, |at| {
+        let before = Cluster::from_topics(&[0; 8], &topics, |at| {
             (1 + at as u64 % 8) * any_size(&mut random)
         });
         STEPS.set(0);

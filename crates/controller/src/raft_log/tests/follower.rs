@@ -1,8 +1,8 @@
 //! The log of an observer beside a model of the quorum's leader, with elections, lost tails, restarts and snapshots.
 
 use bytes::Bytes;
-use ottla_protocol::testing::{Random, seeds};
 use ottla_metadata::record::control::{ControlRecord, VotersRecord};
+use ottla_protocol::testing::{Random, seeds};
 
 use super::*;
 

@@ -7,21 +7,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
-use ottla_quorum::{ChangeError, Group, Mandate, NotLeader, Peer, ProposeError, Quorum, State, StateMachine, Status, TransferError};
-use ottla_storage::fs::Fs;
-use ottla_storage::fs::crash::CrashFs;
-use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::JoinHandle;
-use ottla_runtime::clock::ManualClock;
 use ottla_config::BrokerConfig;
 use ottla_metadata::controller_client::ControllerClient;
 use ottla_metadata::format::feature_records;
 use ottla_metadata::record::MetadataVersion;
 use ottla_metadata::snapshot::{SnapshotId, SnapshotWriter};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
+use ottla_quorum::{
+    ChangeError, Group, LeadershipToken, NotLeader, Peer, ProposeError, Quorum, State,
+    StateMachine, Status, TransferError,
+};
+use ottla_runtime::clock::ManualClock;
+use ottla_storage::fs::Fs;
+use ottla_storage::fs::crash::CrashFs;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinHandle;
 
-use crate::server::ControllerServer;
 use crate::raft_log::MetadataLogConfig;
+use crate::server::ControllerServer;
 use crate::voter::replica::{DataDirectories, Dependencies, Replica};
 
 const DIR: &str = "/data/__cluster_metadata-0";
@@ -30,7 +33,7 @@ const CLUSTER_ID: &str = "cluster";
 /// A call of a controller that waits for the simulation.
 pub(super) struct Call {
     pub(super) node: usize,
-    pub(super) mandate: Mandate,
+    pub(super) leadership_token: LeadershipToken,
     /// `None` to confirm the leadership.
     pub(super) entry: Option<Bytes>,
     pub(super) reply: oneshot::Sender<Result<Bytes, ProposeError>>,
@@ -43,11 +46,15 @@ struct ModelQuorum {
 }
 
 impl ModelQuorum {
-    async fn call(&self, mandate: Mandate, entry: Option<Bytes>) -> Result<Bytes, ProposeError> {
+    async fn call(
+        &self,
+        leadership_token: LeadershipToken,
+        entry: Option<Bytes>,
+    ) -> Result<Bytes, ProposeError> {
         let (reply, answer) = oneshot::channel();
         let call = Call {
             node: self.node,
-            mandate,
+            leadership_token,
             entry,
             reply,
         };
@@ -82,15 +89,15 @@ impl Quorum for ModelQuorum {
 
     fn propose(
         &self,
-        mandate: Mandate,
+        leadership_token: LeadershipToken,
         entry: Bytes,
     ) -> BoxFuture<'_, Result<Bytes, ProposeError>> {
-        Box::pin(self.call(mandate, Some(entry)))
+        Box::pin(self.call(leadership_token, Some(entry)))
     }
 
-    fn confirm(&self, mandate: Mandate) -> BoxFuture<'_, Result<(), NotLeader>> {
+    fn confirm(&self, leadership_token: LeadershipToken) -> BoxFuture<'_, Result<(), NotLeader>> {
         Box::pin(async move {
-            self.call(mandate, None)
+            self.call(leadership_token, None)
                 .await
                 .map(drop)
                 .map_err(|_| NotLeader)

@@ -14,14 +14,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId};
-use ottla_protocol::testing::{Random, is_default_run, seeds};
-use ottla_quorum::{Mandate, Phase, ProposeError, State};
-use ottla_storage::fs::crash::CrashFs;
-use tokio::sync::mpsc;
-use ottla_metadata::restore;
 use ottla_metadata::raft_batch::Content;
 use ottla_metadata::record::MetadataRecord;
+use ottla_metadata::restore;
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId};
+use ottla_protocol::testing::{Random, is_default_run, seeds};
+use ottla_quorum::{LeadershipToken, Phase, ProposeError, State};
+use ottla_storage::fs::crash::CrashFs;
+use tokio::sync::mpsc;
 
 use super::member;
 use super::model::{Call, Process};
@@ -74,7 +74,7 @@ struct Simulation {
     counted: usize,
     /// Entries that were proposed, and may still be committed.
     delayed: Vec<Bytes>,
-    leader: (usize, Mandate),
+    leader: (usize, LeadershipToken),
     calls: (mpsc::UnboundedSender<Call>, mpsc::UnboundedReceiver<Call>),
     answers: Arc<Mutex<Answers>>,
     leaders: HashMap<LeaderEpoch, BrokerId>,
@@ -109,7 +109,7 @@ impl Simulation {
             counter: Arc::default(),
             counted: 0,
             delayed: Vec::new(),
-            leader: (0, Mandate(1)),
+            leader: (0, LeadershipToken(1)),
             calls,
             answers: Arc::default(),
             leaders: HashMap::new(),
@@ -205,7 +205,7 @@ impl Simulation {
         let Ok(call) = self.calls.1.try_recv() else {
             return Ok(());
         };
-        let leads = (call.node, call.mandate) == self.leader;
+        let leads = (call.node, call.leadership_token) == self.leader;
         let fate = self.random.below(100);
         let answer = match call.entry {
             None if leads || self.planted == Planted::NoConfirmation => Ok(Bytes::new()),
@@ -293,14 +293,14 @@ impl Simulation {
 
     /// Only the new leader knows of the election.
     fn elect(&mut self, node: usize) -> Checked {
-        self.leader = (node, Mandate(self.leader.1.0 + 1));
+        self.leader = (node, LeadershipToken(self.leader.1.0 + 1));
         self.catch_up(node, usize::MAX)?;
         self.tell(node);
         Ok(())
     }
 
     fn tell(&mut self, node: usize) {
-        let (leader, mandate) = self.leader;
+        let (leader, leadership_token) = self.leader;
         let voters = (0..)
             .zip(&self.nodes)
             .map(|(id, it)| member(id, it.variant));
@@ -308,7 +308,7 @@ impl Simulation {
             phase: Phase::Voter,
             problem: None,
             leader: Some(BrokerId(leader as i32)),
-            mandate: (node == leader).then_some(mandate),
+            leadership_token: (node == leader).then_some(leadership_token),
             voters: voters.collect(),
         });
     }

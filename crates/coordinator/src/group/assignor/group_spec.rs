@@ -45,7 +45,7 @@ impl<'a> GroupSpec<'a> {
         spec
     }
 
-    pub(super) fn of(members: &'a AssignorMembers) -> Self {
+    pub(super) fn from_members(members: &'a AssignorMembers) -> Self {
         let members = members.values();
         let members = members.map(|member| (&member.topics, Some(&member.previous)));
         Self::new(members, BTreeSet::clone)

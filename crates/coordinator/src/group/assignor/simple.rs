@@ -19,7 +19,7 @@ pub fn assign(
     members: &AssignorMembers,
     partitions: &BTreeMap<TopicId, BTreeSet<i32>>,
 ) -> BTreeMap<Arc<str>, Assignment> {
-    let assigned = assign_to(&GroupSpec::of(members), partitions);
+    let assigned = assign_to(&GroupSpec::from_members(members), partitions);
     members.keys().cloned().zip(assigned).collect()
 }
 
@@ -30,11 +30,11 @@ pub(in crate::group) fn assign_to(
 ) -> Vec<Assignment> {
     let mut assigned = vec![Assignment::new(); group.members.len()];
     let mut spread = |topics: &BTreeSet<TopicId>| {
-        let wanted = of_topics(partitions, topics);
+        let wanted = partitions_in_topics(partitions, topics);
         let reads = Vec::from_iter(group.subscriptions.iter().map(|it| !it.is_disjoint(topics)));
         let subscribers: Vec<_> = (group.members.iter().enumerate())
             .filter(|(_, member)| reads[member.subscription])
-            .map(|(at, member)| (at, of_topics(member.previous, topics)))
+            .map(|(at, member)| (at, partitions_in_topics(member.previous, topics)))
             .collect();
         let previous: Vec<_> = subscribers.iter().map(|(_, kept)| kept).collect();
         for ((at, _), share) in subscribers.iter().zip(distribute(&wanted, &previous)) {
@@ -51,7 +51,10 @@ pub(in crate::group) fn assign_to(
 }
 
 /// The partitions of an assignment that belong to these topics.
-fn of_topics(assignment: &Assignment, topics: &BTreeSet<TopicId>) -> BTreeSet<Partition> {
+fn partitions_in_topics(
+    assignment: &Assignment,
+    topics: &BTreeSet<TopicId>,
+) -> BTreeSet<Partition> {
     let Some((first, last)) = topics.first().zip(topics.last()) else {
         return BTreeSet::new();
     };

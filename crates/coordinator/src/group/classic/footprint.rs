@@ -28,7 +28,7 @@ pub(super) fn assignment(len: usize) -> usize {
 }
 
 /// A member with all that it has.
-pub(super) fn of_member(of: &Member) -> usize {
+pub(super) fn member_bytes(of: &Member) -> usize {
     let instance = of.instance_id.as_deref().unwrap_or_default();
     let others = instance.len() + of.client_id.len() + of.client_host.len();
     member(of.id.len(), others) + protocols(&of.protocols) + assignment(of.assignment.len())

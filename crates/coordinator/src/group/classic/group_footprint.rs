@@ -24,7 +24,7 @@ impl ClassicGroup {
         };
         let names = texts(self.protocol_type.iter().chain(&self.protocol));
         // Usual names are part of the figure for any group.
-        Footprint::of(&self.id, members + names.saturating_sub(USUAL))
+        Footprint::for_group(&self.id, members + names.saturating_sub(USUAL))
     }
 
     /// Remember an id with which a member has yet to join.

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
+use ottla_telemetry::problem::named;
 use ottla_text::first_of;
 use uuid::fmt::Hyphenated;
-use ottla_telemetry::problem::named;
 
 use super::footprint;
 use super::group::ClassicGroup;
@@ -26,10 +26,7 @@ const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 const NAMED_ASSIGNORS: usize = 3;
 
 /// A JoinGroup error response.
-pub(in crate::group) fn error_response(
-    member_id: &str,
-    error: ResponseError,
-) -> JoinGroupResponse {
+pub(in crate::group) fn error_response(member_id: &str, error: ResponseError) -> JoinGroupResponse {
     JoinGroupResponse::default()
         .with_error_code(error.code())
         .with_member_id(text(member_id))

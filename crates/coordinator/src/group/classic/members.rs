@@ -28,7 +28,7 @@ struct Counts {
 impl Counts {
     fn add(&mut self, member: &Member) {
         self.joined += usize::from(member.awaiting_join.is_some());
-        self.bytes += footprint::of_member(member);
+        self.bytes += footprint::member_bytes(member);
         for name in protocols(member) {
             self.protocols.add(name);
         }
@@ -36,7 +36,7 @@ impl Counts {
 
     fn subtract(&mut self, member: &Member) {
         self.joined -= usize::from(member.awaiting_join.is_some());
-        self.bytes -= footprint::of_member(member);
+        self.bytes -= footprint::member_bytes(member);
         for name in protocols(member) {
             self.protocols.subtract(name);
         }
@@ -114,7 +114,7 @@ impl Members {
     pub(super) fn recount(&self) {
         let joined = self.values().filter(|it| it.awaiting_join.is_some());
         assert_eq!(self.joined(), joined.count());
-        let bytes = self.values().map(footprint::of_member);
+        let bytes = self.values().map(footprint::member_bytes);
         assert_eq!(self.bytes(), bytes.sum::<usize>());
         (self.counts.protocols).assert_counts(self.values().flat_map(protocols).cloned());
     }

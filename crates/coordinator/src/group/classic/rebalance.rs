@@ -121,11 +121,7 @@ impl ClassicGroup {
     }
 
     /// Start a rebalance that no single member has caused.
-    pub(in crate::group) fn rebalance_because(
-        &mut self,
-        shard: &mut ShardState,
-        cause: &str,
-    ) {
+    pub(in crate::group) fn rebalance_because(&mut self, shard: &mut ShardState, cause: &str) {
         (shard.rebalances).cause(&self.id, shard.now.monotonic, cause);
         self.prepare_rebalance(shard);
     }

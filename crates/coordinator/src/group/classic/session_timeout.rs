@@ -51,11 +51,7 @@ impl ClassicGroup {
     }
 
     /// The session of a member, or of a member id that has not joined yet, has timed out.
-    pub(in crate::group) fn heartbeat_timeout(
-        &mut self,
-        shard: &mut ShardState,
-        id: &str,
-    ) {
+    pub(in crate::group) fn heartbeat_timeout(&mut self, shard: &mut ShardState, id: &str) {
         match self.members.get(id) {
             Some(member) if member.awaits_response() => {}
             None if !self.pending_joins.contains(id) => {}

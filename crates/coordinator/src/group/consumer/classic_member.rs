@@ -10,7 +10,9 @@ use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
-use ottla_protocol::messages::{HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest, SyncGroupResponse};
+use ottla_protocol::messages::{
+    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest, SyncGroupResponse,
+};
 
 use super::downgrade::{Downgrading, by_name};
 use super::draft::Draft;
@@ -18,7 +20,9 @@ use super::group::ConsumerGroup;
 use super::member::Member;
 use crate::group::assignor::Assignment;
 use crate::group::config::MigrationPolicy;
-use crate::group::consumer_protocol::{PROTOCOL_TYPE, Subscription, encode_assignment, subscription_version};
+use crate::group::consumer_protocol::{
+    PROTOCOL_TYPE, Subscription, encode_assignment, subscription_version,
+};
 use crate::group::heartbeat_error::HeartbeatError;
 use crate::group::member_state::MemberState;
 use crate::group::message::Origin;

@@ -10,7 +10,9 @@ use crate::group::assignor::Assignment;
 use crate::group::classic::MemberProtocols;
 use crate::group::consumer_protocol;
 use crate::group::consumer_protocol::{PROTOCOL_TYPE, TopicIndexes, subscription_version};
-use crate::group::records::{Blob, ClassicProtocol, GroupMetadataKey, GroupMetadataValue, GroupRecord, MemberMetadata};
+use crate::group::records::{
+    Blob, ClassicProtocol, GroupMetadataKey, GroupMetadataValue, GroupRecord, MemberMetadata,
+};
 use crate::group::shard_state::ShardState;
 use crate::group::topics::Topics;
 

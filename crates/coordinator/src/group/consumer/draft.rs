@@ -17,7 +17,9 @@ use crate::group::footprint;
 use crate::group::footprint::texts;
 use crate::group::heartbeat_error::{HeartbeatError, reject};
 use crate::group::modern_group::LEAVE_STATIC;
-use crate::group::records::{ConsumerGroupTargetAssignmentMemberValue, GroupRecord, TargetTopicPartitions};
+use crate::group::records::{
+    ConsumerGroupTargetAssignmentMemberValue, GroupRecord, TargetTopicPartitions,
+};
 use crate::group::shard_state::{DueRegexes, ShardState};
 use crate::group::topics::Topics;
 

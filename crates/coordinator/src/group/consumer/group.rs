@@ -13,7 +13,10 @@ use crate::group::assigned_counts::Side;
 use crate::group::assignor::{Assignment, Assignor, partition_count};
 use crate::group::member_state::MemberState;
 use crate::group::modern_group::{GroupType, LEAVE, ModernGroup, ModernMember as _};
-use crate::group::records::{ConsumerGroupMetadataValue, ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue, GroupRecord, TargetTopicPartitions};
+use crate::group::records::{
+    ConsumerGroupMetadataValue, ConsumerGroupRegularExpressionKey,
+    ConsumerGroupRegularExpressionValue, GroupRecord, TargetTopicPartitions,
+};
 use crate::group::shard_state::{ShardState, text};
 use crate::group::shared_map::SharedMap;
 use crate::group::timer::TimerKey;

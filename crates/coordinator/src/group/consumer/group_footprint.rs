@@ -32,6 +32,6 @@ impl ConsumerGroup {
             0 => 0,
             members => MEMBER_MAPS + members,
         };
-        Footprint::of(&self.id, members)
+        Footprint::for_group(&self.id, members)
     }
 }

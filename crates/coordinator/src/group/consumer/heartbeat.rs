@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
-use ottla_protocol::messages::{consumer_group_heartbeat_response as response, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use ottla_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+    consumer_group_heartbeat_response as response,
+};
 use ottla_runtime::{computation, expression};
 
 use super::draft::Draft;

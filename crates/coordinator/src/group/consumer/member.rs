@@ -10,7 +10,10 @@ use ottla_protocol::messages::consumer_group_describe_response as describe;
 use crate::group::assignor::{Assignment, partition_count};
 use crate::group::member_state::MemberState;
 use crate::group::modern_group::ModernMember;
-use crate::group::records::{ClassicMemberMetadata, ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue, CurrentTopicPartitions};
+use crate::group::records::{
+    ClassicMemberMetadata, ConsumerGroupCurrentMemberAssignmentValue,
+    ConsumerGroupMemberMetadataValue, CurrentTopicPartitions,
+};
 use crate::group::shard_state::{optional_text, text};
 use crate::group::topics::Topics;
 

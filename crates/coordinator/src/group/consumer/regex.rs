@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::Timestamp;
 use ottla_runtime::expression;
-use ottla_telemetry::memory_limit::shortened;
 use ottla_telemetry::log::Repeats;
+use ottla_telemetry::memory_limit::shortened;
 
 use crate::group::records::ConsumerGroupRegularExpressionValue;
 

@@ -13,11 +13,7 @@ use crate::group::shard_state::ShardState;
 
 impl ConsumerGroup {
     /// The records that remove a member, if it exists.
-    pub(in crate::group) fn removal(
-        &self,
-        shard: &ShardState,
-        id: &str,
-    ) -> Vec<GroupRecord> {
+    pub(in crate::group) fn removal(&self, shard: &ShardState, id: &str) -> Vec<GroupRecord> {
         match self.members.contains_key(id) {
             true => self.removal_records(shard, &BTreeSet::from([id])),
             false => Vec::new(),

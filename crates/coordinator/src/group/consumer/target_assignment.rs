@@ -8,7 +8,10 @@ use ottla_protocol::ids::TopicId;
 use super::group::ConsumerGroup;
 use crate::group::assignor::{GroupSpec, partition_count};
 use crate::group::heartbeat_error::HeartbeatError;
-use crate::group::records::{ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataValue, GroupRecord, TargetTopicPartitions};
+use crate::group::records::{
+    ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataValue,
+    GroupRecord, TargetTopicPartitions,
+};
 use crate::group::shard_state::ShardState;
 use crate::group::topics::Topic;
 

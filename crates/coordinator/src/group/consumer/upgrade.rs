@@ -15,7 +15,10 @@ use crate::group::consumer_protocol::{Subscription, TopicIndexes, decode_assignm
 use crate::group::heartbeat_error::{HeartbeatError, reject};
 use crate::group::member_state::MemberState;
 use crate::group::modern_group::INITIAL_EPOCH;
-use crate::group::records::{ClassicMemberMetadata, ClassicProtocol, ConsumerGroupTargetAssignmentMemberValue, GroupRecord, MemberMetadata, TargetTopicPartitions};
+use crate::group::records::{
+    ClassicMemberMetadata, ClassicProtocol, ConsumerGroupTargetAssignmentMemberValue, GroupRecord,
+    MemberMetadata, TargetTopicPartitions,
+};
 use crate::group::shard_state::ShardState;
 use crate::group::topics::Topics;
 

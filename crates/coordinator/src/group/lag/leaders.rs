@@ -8,26 +8,28 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_protocol::{ResponseError, messages};
-use ottla_protocol::declared::ottla_lag::{MAX_OFFSETS, OttlaLagOffset, OttlaLagRequest, OttlaLagResult};
-use ottla_protocol::ids::{BrokerId, Offset, PartitionIndex, TopicId};
-use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla_protocol::messages::ListOffsetsRequest;
 use ottla_client::{Brokers, ClientError, Lane, OffsetSpec, topic_name};
-use ottla_runtime::clock::Clock;
-use ottla_runtime::computation::spawn;
-use ottla_storage::lock::lock;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::service::MetadataService;
 use ottla_partition::manager::PartitionManager;
 use ottla_partition::record_count::MarkerSearch;
+use ottla_protocol::declared::ottla_lag::{
+    MAX_OFFSETS, OttlaLagOffset, OttlaLagRequest, OttlaLagResult,
+};
+use ottla_protocol::ids::{BrokerId, Offset, PartitionIndex, TopicId};
+use ottla_protocol::messages::ListOffsetsRequest;
+use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::{ResponseError, messages};
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
+use ottla_storage::lock::lock;
 
-use super::missed_offsets::MissedOffsets;
 use super::PartitionLag;
+use super::missed_offsets::MissedOffsets;
 use super::remote_lags::RemoteLags;
 
 /// How long a leader may take for one request.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The last version of ListOffsets before those for tiered storage.
 const LIST_OFFSETS_VERSION: i16 = 6;
 
@@ -107,7 +109,7 @@ impl Leaders {
             let found = match &self.brokers {
                 Some(brokers) if leader != self.metadata.node_id() => {
                     let asked = self.ask_other(brokers, leader, positions);
-                    match tokio::time::timeout(PATIENCE, asked).await {
+                    match tokio::time::timeout(TIMEOUT, asked).await {
                         Ok(found) => found.map_err(|error| error.to_string()),
                         Err(late) => Err(late.to_string()),
                     }

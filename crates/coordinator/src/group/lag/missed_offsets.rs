@@ -9,8 +9,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use ottla_protocol::ids::{Offset, PartitionIndex, Timestamp, TopicId};
-use tokio::time::Instant;
 use ottla_storage::lock::lock;
+use tokio::time::Instant;
 
 use super::{Leaders, sample_shards};
 use crate::group::coordinator::GroupCoordinator;
@@ -99,7 +99,7 @@ impl Leaders {
         let leaders = Arc::clone(self);
         let id = Arc::<str>::from(group);
         let inspected = coordinator.inspect(group, move |shard| {
-            let Some(offsets) = shard.offsets().of(&id) else {
+            let Some(offsets) = shard.offsets().for_group(&id) else {
                 return;
             };
             for topic in topics {
@@ -221,13 +221,13 @@ mod tests {
     use ottla_protocol::messages::{GroupId, OffsetCommitRequest, TopicName};
 
     use super::*;
-    use ottla_runtime::clock::SystemClock;
-    use ottla_config::BrokerConfig;
     use crate::group::message::{GroupRequest, Origin};
     use crate::group::steps::STEPS;
-    use ottla_controller::testing::service;
+    use ottla_config::BrokerConfig;
     use ottla_config::topic_name::OFFSETS_TOPIC;
+    use ottla_controller::testing::service;
     use ottla_partition::testing::{Node, batch};
+    use ottla_runtime::clock::SystemClock;
     use ottla_runtime::shutdown::Shutdown;
 
     /// Commit `offset` for the first `count` partitions of a topic, as the handler does.

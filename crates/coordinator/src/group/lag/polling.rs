@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_protocol::ids::{BrokerId, PartitionIndex};
-use tokio::time::Instant;
-use ottla_runtime::computation::spawn;
 use ottla_metadata::image::MetadataImage;
+use ottla_protocol::ids::{BrokerId, PartitionIndex};
+use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::Shutdown;
+use tokio::time::Instant;
 
 use super::leaders::{Leaders, Position};
 use super::sample_shards;

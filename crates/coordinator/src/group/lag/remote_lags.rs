@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use ottla_protocol::ids::{PartitionIndex, TopicId};
-use tokio::time::Instant;
 use ottla_storage::lock::lock;
+use tokio::time::Instant;
 
 use super::PartitionLag;
 

@@ -11,7 +11,10 @@ use super::member::ShareMember;
 use super::progress::Progress;
 use crate::group::assignor::{Assignment, partition_count};
 use crate::group::modern_group::{GroupType, ModernGroup};
-use crate::group::records::{GroupRecord, ShareGroupMetadataValue, ShareGroupTargetAssignmentMemberValue, ShareGroupTargetAssignmentMetadataValue, TargetTopicPartitions};
+use crate::group::records::{
+    GroupRecord, ShareGroupMetadataValue, ShareGroupTargetAssignmentMemberValue,
+    ShareGroupTargetAssignmentMetadataValue, TargetTopicPartitions,
+};
 use crate::group::shard_state::ShardState;
 use crate::group::subscribed_topics::SubscribedTopics;
 use crate::group::timer::TimerKey;

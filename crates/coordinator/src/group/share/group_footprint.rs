@@ -16,7 +16,7 @@ impl ShareGroup {
     pub(super) fn footprint_with(&self, progress_bytes: usize) -> Footprint {
         let maps = if self.is_empty() { 0 } else { MEMBER_MAPS };
         let members = maps + self.member_bytes + self.specific.subscribed.bytes();
-        let mut footprint = Footprint::of(&self.id, members);
+        let mut footprint = Footprint::for_group(&self.id, members);
         footprint.offsets += PROGRESS_MAPS + progress_bytes;
         footprint
     }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::share_group_heartbeat as message;
-use ottla_protocol::declared::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use ottla_protocol::declared::share_group_heartbeat::{
+    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+};
 use ottla_runtime::computation;
 
 use super::footprint::progress_bytes;

@@ -7,7 +7,9 @@ use ottla_protocol::declared::share_group_describe as describe;
 use crate::group::assignor::{Assignment, partition_count};
 use crate::group::member_state::MemberState;
 use crate::group::modern_group::{LEAVE, ModernMember};
-use crate::group::records::{ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataValue, TargetTopicPartitions};
+use crate::group::records::{
+    ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataValue, TargetTopicPartitions,
+};
 use crate::group::topics::Topics;
 
 /// A member of a share group.

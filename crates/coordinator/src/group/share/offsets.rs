@@ -4,11 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_metadata::api_error::error_text;
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::alter_share_group_offsets::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic};
+use ottla_protocol::declared::alter_share_group_offsets::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
+    AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
+};
 use ottla_protocol::declared::delete_share_group_offsets::DeleteShareGroupOffsetsResponseTopic;
 use ottla_protocol::ids::TopicId;
-use ottla_metadata::api_error::error_text;
 
 use super::footprint::progress_bytes;
 use super::group::ShareGroup;

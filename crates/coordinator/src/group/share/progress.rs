@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::{Timestamp, TopicId};
 
-use crate::group::records::{ShareGroupStatePartitionMetadataValue, TopicInfo, TopicPartitionsInfo};
+use crate::group::records::{
+    ShareGroupStatePartitionMetadataValue, TopicInfo, TopicPartitionsInfo,
+};
 use crate::group::topics::{Topic, Topics};
 use crate::share::message::SharePartitionKey;
 

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use ottla_metadata::response_budget;
+use ottla_metadata::response_budget::ResponseBudget;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::alter_share_group_offsets::AlterShareGroupOffsetsRequest;
 use ottla_protocol::declared::share_group_describe::{DescribedGroup, ShareGroupDescribeResponse};
 use ottla_protocol::declared::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::kafka_protocol::protocol::Message;
-use ottla_metadata::response_budget;
-use ottla_metadata::response_budget::ResponseBudget;
 
 use super::ShareGroup;
 use super::heartbeat::{Decision, check, error_response};
@@ -68,11 +68,7 @@ impl GroupShard {
     }
 
     /// Remove a member whose session has timed out. If this cannot be stored, it is tried again.
-    pub(in crate::group) fn remove_share_member(
-        &mut self,
-        id: &str,
-        member: &Arc<str>,
-    ) {
+    pub(in crate::group) fn remove_share_member(&mut self, id: &str, member: &Arc<str>) {
         if let Some(Group::Share(group)) = self.groups.get(id)
             && group.members.contains_key(member)
         {
@@ -197,10 +193,7 @@ impl GroupShard {
     }
 
     /// Records that make the share groups forget topics with these names, which were deleted.
-    pub(in crate::group) fn forget_shared(
-        &self,
-        names: &[Arc<str>],
-    ) -> Vec<GroupRecord> {
+    pub(in crate::group) fn forget_shared(&self, names: &[Arc<str>]) -> Vec<GroupRecord> {
         let mut records = Vec::new();
         for group in self.groups.values() {
             let Group::Share(group) = group else {

@@ -11,10 +11,7 @@ use crate::group::shard_state::ShardState;
 
 impl StreamsGroup {
     /// The group with its members.
-    pub(in crate::group) fn describe(
-        &self,
-        shard: &ShardState,
-    ) -> describe::DescribedGroup {
+    pub(in crate::group) fn describe(&self, shard: &ShardState) -> describe::DescribedGroup {
         let members = self.members.values().map(|member| {
             let offsets = self.specific.volatile.offsets.get(&member.id);
             member.describe(self.target.get(&member.id), offsets)

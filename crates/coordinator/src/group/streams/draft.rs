@@ -7,7 +7,6 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::declared::streams_group_heartbeat::{Status, Topology};
 use ottla_runtime::computation;
 
-use super::{assignor, tasks};
 use super::assignor::AssignorMember;
 use super::current_assignment::CurrentAssignmentBuilder;
 use super::footprint::TaskCounts;
@@ -16,10 +15,14 @@ use super::member::Member;
 use super::status::StatusCode;
 use super::tasks::{Assignment, Tasks, without_epochs};
 use super::topology::{ConfiguredTopology, sources};
+use super::{assignor, tasks};
 use crate::group::config::StreamsSettings;
 use crate::group::heartbeat_error::{HeartbeatError, reject};
 use crate::group::modern_group::LEAVE_STATIC;
-use crate::group::records::{CopartitionGroup, GroupRecord, InternalTopic, StreamsGroupTopologyValue, StreamsKeyValue, Subtopology};
+use crate::group::records::{
+    CopartitionGroup, GroupRecord, InternalTopic, StreamsGroupTopologyValue, StreamsKeyValue,
+    Subtopology,
+};
 use crate::group::shard_state::ShardState;
 use crate::group::timer::TimerKey;
 

@@ -6,17 +6,20 @@ use ottla_protocol::ResponseError;
 
 use super::current_assignment::Holders;
 use super::footprint::{member_bytes, topology_bytes};
-use super::{member, tasks};
 use super::member::Member;
 use super::missed_tasks::MissedTasks;
 use super::reported_offsets::ReportedOffsets;
 use super::tasks::{CurrentTasks, Tasks, each, each_active};
 use super::topology::{required_topics, sources};
 use super::warmup_state::Warmups;
+use super::{member, tasks};
 use crate::group::assigned_counts::{AssignedCounts, Side};
 use crate::group::member_state::MemberState;
 use crate::group::modern_group::{GroupType, LEAVE, ModernGroup};
-use crate::group::records::{GroupRecord, StreamsGroupKey, StreamsGroupMemberKey, StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMetadataValue, StreamsGroupTopologyValue};
+use crate::group::records::{
+    GroupRecord, StreamsGroupKey, StreamsGroupMemberKey, StreamsGroupMetadataValue,
+    StreamsGroupTargetAssignmentMetadataValue, StreamsGroupTopologyValue,
+};
 use crate::group::shard_state::ShardState;
 use crate::group::shared_map::SharedMap;
 use crate::group::timer::TimerKey;
@@ -131,7 +134,7 @@ impl Streams {
     fn add_holder(&mut self, member: &Member) {
         for (role, subtopology, partition) in held(member) {
             self.change_holders(subtopology, partition, |holders| {
-                holders.of(role).push(member.id.clone());
+                holders.for_role(role).push(member.id.clone());
             });
         }
     }
@@ -139,7 +142,7 @@ impl Streams {
     fn remove_holder(&mut self, member: &Member) {
         for (role, subtopology, partition) in held(member) {
             self.change_holders(subtopology, partition, |holders| {
-                let of_role = holders.of(role);
+                let of_role = holders.for_role(role);
                 if let Some(at) = of_role.iter().position(|id| *id == member.id) {
                     of_role.swap_remove(at);
                 }
@@ -426,7 +429,7 @@ enum Role {
 }
 
 impl Holders {
-    fn of(&mut self, role: Role) -> &mut Vec<Arc<str>> {
+    fn for_role(&mut self, role: Role) -> &mut Vec<Arc<str>> {
         match role {
             Role::Active => &mut self.active,
             Role::Standby => &mut self.standby,

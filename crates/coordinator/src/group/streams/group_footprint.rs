@@ -34,6 +34,6 @@ impl StreamsGroup {
             + self.specific.volatile.offsets.bytes()
             + self.specific.volatile.warmups.bytes();
         let maps = if self.is_empty() { 0 } else { MEMBER_MAPS };
-        Footprint::of(&self.id, maps + all)
+        Footprint::for_group(&self.id, maps + all)
     }
 }

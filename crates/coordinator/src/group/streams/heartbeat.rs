@@ -4,16 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::streams_group_heartbeat::{Status, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TaskOffset, Topology};
+use ottla_protocol::declared::streams_group_heartbeat::{
+    Status, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TaskOffset, Topology,
+};
 use ottla_runtime::computation;
 
 use super::draft::Draft;
-use super::{footprint, tasks};
 use super::group::StreamsGroup;
 use super::member::Member;
-use super::status::{StatusCode, of_topology};
+use super::status::{StatusCode, topology_status};
 use super::tasks::{Tasks, to_response};
 use super::topology::{ConfiguredTopology, TopologyError, configure, summarize};
+use super::{footprint, tasks};
 use crate::group::config::StreamsSettings;
 use crate::group::heartbeat_error;
 use crate::group::heartbeat_error::{HeartbeatError, reject};
@@ -265,7 +267,7 @@ impl StreamsGroup {
         let missing_topics = match configured {
             Ok(topology) => topology.missing,
             Err(error) => {
-                statuses.extend(of_topology(&error));
+                statuses.extend(topology_status(&error));
                 Vec::new()
             }
         };
@@ -468,10 +470,7 @@ impl StreamsGroup {
 
     /// The initial rebalance delay has passed: assign the tasks to the members that have joined. They receive them with
     /// their next heartbeats.
-    pub(in crate::group) fn first_assignment(
-        &self,
-        shard: &mut ShardState,
-    ) -> Vec<GroupRecord> {
+    pub(in crate::group) fn first_assignment(&self, shard: &mut ShardState) -> Vec<GroupRecord> {
         if self.is_empty() {
             return Vec::new();
         }

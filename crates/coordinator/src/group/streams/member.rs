@@ -10,7 +10,10 @@ use super::tasks;
 use super::tasks::{CurrentTasks, Tasks, to_response};
 use crate::group::member_state::MemberState;
 use crate::group::modern_group::ModernMember;
-use crate::group::records::{StreamsEndpoint, StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataValue, StreamsGroupTargetAssignmentMemberValue, StreamsKeyValue};
+use crate::group::records::{
+    StreamsEndpoint, StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataValue,
+    StreamsGroupTargetAssignmentMemberValue, StreamsKeyValue,
+};
 
 /// A member of a streams group.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -34,7 +34,7 @@ impl StatusCode {
 }
 
 /// The status for a topology whose tasks cannot be assigned; an invalid one is an error instead.
-pub(super) fn of_topology(error: &TopologyError) -> Option<Status> {
+pub(super) fn topology_status(error: &TopologyError) -> Option<Status> {
     let (code, detail) = match error {
         TopologyError::Invalid(_) => return None,
         TopologyError::MissingSourceTopics(detail) => (StatusCode::MissingSourceTopics, detail),

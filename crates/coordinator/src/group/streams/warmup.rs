@@ -15,12 +15,12 @@ use std::sync::Arc;
 use ottla_runtime::computation;
 
 use super::draft::Draft;
-use super::{footprint, tasks};
 use super::group::StreamsGroup;
 use super::member::Member;
 use super::tasks::{Assignment, Tasks, has};
 use super::topology::ConfiguredTopology;
 use super::warmup_state::{Goal, Progress, Task};
+use super::{footprint, tasks};
 use crate::group::config::StreamsSettings;
 use crate::group::modern_group::LEAVE_STATIC;
 use crate::group::shard_state::ShardState;

@@ -347,7 +347,7 @@ fn list_groups_filters_by_state_and_type() {
         let request = ListGroupsRequest::default()
             .with_states_filter(strings(states))
             .with_types_filter(strings(types));
-        let request = GroupRequest::ListGroups(GroupFilter::of(&request).into());
+        let request = GroupRequest::ListGroups(GroupFilter::from_request(&request).into());
         let GroupResponse::ListGroups(response) = h.ask(request) else {
             panic!();
         };

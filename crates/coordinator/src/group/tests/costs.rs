@@ -2,8 +2,8 @@
 
 use super::consumer_client::Client;
 use super::harness::*;
-use super::{share, streams_client};
 use super::streams_client::Thread;
+use super::{share, streams_client};
 use crate::group::share::StateChange;
 use crate::group::steps::STEPS;
 

@@ -4,14 +4,16 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::declared::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use ottla_protocol::declared::streams_group_heartbeat::{Subtopology, Topology};
 use ottla_protocol::ids::{Offset, ProducerEpoch, ProducerId};
-use ottla_protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
+use ottla_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
 use ottla_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 
 use super::bad_input::code;
-use super::{consumer_client, streams_client};
 use super::consumer_client::Client;
 use super::harness::*;
 use super::streams_client::Thread;
+use super::{consumer_client, streams_client};
 use crate::group::assignor::Assignor;
 use crate::group::memory::GroupLimits;
 use crate::group::message::{GroupRequest, GroupResponse};
@@ -184,7 +186,7 @@ fn only_offsets_that_need_memory_are_refused() {
         (&errors[..2], &errors[2..]),
         (&[0; 2][..], &[NO_ROOM; 98][..])
     );
-    assert_eq!(h.shard.offsets().of("n0").unwrap()["t"].len(), 2);
+    assert_eq!(h.shard.offsets().for_group("n0").unwrap()["t"].len(), 2);
 
     restart_with(&mut h, ANY, 100);
     let mut longer = commit("n0", 0..2);

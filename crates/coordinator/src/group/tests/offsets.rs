@@ -5,7 +5,9 @@ use std::sync::Arc;
 use ottla_metadata::response_budget::ResponseBudget;
 use ottla_protocol::ids::{Offset, ProducerEpoch, ProducerId};
 use ottla_protocol::messages::OffsetDeleteRequest;
-use ottla_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
+use ottla_protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 
 use super::harness::*;

@@ -1,8 +1,8 @@
 //! Offsets of a topic whose deletion the shard has not been told.
 
+use ottla_metadata::response_budget::ResponseBudget;
 use ottla_protocol::ids::{Offset, ProducerEpoch, ProducerId, TopicId};
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use ottla_metadata::response_budget::ResponseBudget;
 
 use super::harness::*;
 use crate::group::config::GroupConfig;

@@ -1,10 +1,15 @@
 //! Share groups: heartbeats, assignments, and the state that the share coordinator keeps for them.
 
-use ottla_protocol::ResponseError as E;
-use ottla_protocol::declared::alter_share_group_offsets::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic};
-use ottla_protocol::declared::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-use ottla_protocol::ids::TopicId;
 use ottla_metadata::response_budget::ResponseBudget;
+use ottla_protocol::ResponseError as E;
+use ottla_protocol::declared::alter_share_group_offsets::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
+    AlterShareGroupOffsetsRequestTopic,
+};
+use ottla_protocol::declared::share_group_heartbeat::{
+    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+};
+use ottla_protocol::ids::TopicId;
 
 use super::bad_input::code;
 use super::harness::*;

@@ -1,7 +1,9 @@
 //! Streams groups: topology, tasks, statuses, offsets, and their relation to classic groups.
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::streams_group_heartbeat::{Endpoint, KeyValue, StreamsGroupHeartbeatRequest, Topology};
+use ottla_protocol::declared::streams_group_heartbeat::{
+    Endpoint, KeyValue, StreamsGroupHeartbeatRequest, Topology,
+};
 
 use super::bad_input::code;
 use super::harness::*;

@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_protocol::declared::streams_group_describe::DescribedGroup;
-use ottla_protocol::declared::streams_group_heartbeat::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Subtopology, TaskIds, TaskOffset, TopicInfo, Topology};
 use ottla_metadata::response_budget::ResponseBudget;
+use ottla_protocol::declared::streams_group_describe::DescribedGroup;
+use ottla_protocol::declared::streams_group_heartbeat::{
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Subtopology, TaskIds, TaskOffset,
+    TopicInfo, Topology,
+};
 
 use super::harness::*;
 use crate::group::config::GroupConfig;

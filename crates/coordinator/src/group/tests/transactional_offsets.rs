@@ -2,7 +2,9 @@
 
 use ottla_protocol::ids::{ProducerEpoch, ProducerId};
 use ottla_protocol::messages::TxnOffsetCommitRequest;
-use ottla_protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
+use ottla_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
 
 use super::bad_input::code;
 use super::consumer_client;

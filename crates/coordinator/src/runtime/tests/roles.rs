@@ -2,18 +2,20 @@
 
 use std::collections::HashMap;
 
+use ottla_config::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use ottla_metadata::record::PartitionChangeRecord;
+use ottla_metadata::response_budget::ResponseBudget;
+use ottla_partition::testing::{Node, batch};
 use ottla_protocol::ids::{BrokerId, Offset, PartitionIndex};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use ottla_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_protocol::messages::{GroupId, JoinGroupRequest, OffsetCommitRequest};
 use ottla_protocol::testing::{Random, seeds};
 use tokio::task::JoinHandle;
-use ottla_metadata::record::PartitionChangeRecord;
-use ottla_config::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use ottla_partition::testing::{Node, batch};
-use ottla_metadata::response_budget::ResponseBudget;
 
 use super::*;
 use crate::group::coordinator::GroupCoordinator;

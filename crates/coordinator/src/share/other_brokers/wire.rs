@@ -2,13 +2,19 @@
 
 use std::collections::HashMap;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::declared::{delete_share_group_state as delete, initialize_share_group_state as initialize, read_share_group_state as read, read_share_group_state_summary as summary, write_share_group_state as write};
-use ottla_protocol::ids::{BrokerId, TopicId};
 use ottla_client::{Brokers, Lane};
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::{
+    delete_share_group_state as delete, initialize_share_group_state as initialize,
+    read_share_group_state as read, read_share_group_state_summary as summary,
+    write_share_group_state as write,
+};
+use ottla_protocol::ids::{BrokerId, TopicId};
 use ottla_runtime::computation::in_order::InOrder;
 
-use crate::share::message::{ShareRequest, ShareResponse, StateError, StateSummary, StateUpdate, StoredState};
+use crate::share::message::{
+    ShareRequest, ShareResponse, StateError, StateSummary, StateUpdate, StoredState,
+};
 use crate::share::records::StateBatch;
 
 /// The newest versions of WriteShareGroupState and ReadShareGroupStateSummary. The other APIs have only version 0.

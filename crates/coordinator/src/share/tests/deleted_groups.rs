@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::BrokerConfig;
+use ottla_config::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
+use ottla_controller::testing::service;
+use ottla_metadata::cache::MetadataCache;
+use ottla_metadata::service::MetadataService;
+use ottla_partition::testing::Node;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use ottla_protocol::ids::{Timestamp, TopicId};
 use ottla_protocol::testing::{Random, is_default_run, seeds};
 use ottla_runtime::clock::{Clock, ManualClock};
-use ottla_config::BrokerConfig;
-use ottla_metadata::cache::MetadataCache;
-use ottla_metadata::service::MetadataService;
-use ottla_controller::testing::service;
-use ottla_config::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
-use ottla_partition::testing::Node;
 use ottla_runtime::shutdown::Shutdown;
 
 use crate::group::coordinator::GroupCoordinator;

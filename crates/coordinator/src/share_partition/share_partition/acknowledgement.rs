@@ -48,7 +48,9 @@ pub struct Acknowledgement<'a> {
 
 impl Acknowledgement<'_> {
     /// The records by type: first offset, end offset, type.
-    pub(in crate::share_partition) fn groups(&self) -> impl Iterator<Item = (i64, i64, AcknowledgeType)> {
+    pub(in crate::share_partition) fn groups(
+        &self,
+    ) -> impl Iterator<Item = (i64, i64, AcknowledgeType)> {
         let is_single = self.types.len() == 1;
         let mut at = self.first;
         self.types.chunk_by(|a, b| a == b).map(move |types| {

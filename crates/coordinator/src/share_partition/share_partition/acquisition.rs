@@ -154,7 +154,7 @@ impl SharePartition {
                     };
                     // New records have not failed, and need no search.
                     if at < self.records.end() {
-                        throttle = Throttle::of(&in_flight, &self.records, limits);
+                        throttle = Throttle::for_range(&in_flight, &self.records, limits);
                     }
                     if throttle.is_some() && acquired.count > 0 {
                         break 'batches;

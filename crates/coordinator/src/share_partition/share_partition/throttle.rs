@@ -19,7 +19,11 @@ pub(super) struct Throttle {
 
 impl Throttle {
     /// `None` unless an available record of the batch has failed often enough.
-    pub(super) fn of(batch: &Range<i64>, records: &InFlight, limits: &ShareLimits) -> Option<Self> {
+    pub(super) fn for_range(
+        batch: &Range<i64>,
+        records: &InFlight,
+        limits: &ShareLimits,
+    ) -> Option<Self> {
         let mut runs = records.range(batch.start, batch.end);
         let has_failed = runs.any(|(_, _, record)| {
             record.state == State::Available && record.deliveries >= threshold(limits)

@@ -5,7 +5,9 @@ use ottla_protocol::schema::DecodeError;
 
 use crate::record::CoordinatorRecord;
 use crate::transaction::metadata::TransactionMetadata;
-use crate::transaction::records::{TransactionLogKey, TransactionLogValue, TransactionPartitions, TransactionRecord};
+use crate::transaction::records::{
+    TransactionLogKey, TransactionLogValue, TransactionPartitions, TransactionRecord,
+};
 
 const KEY: &str = "0000000574782dc3a9";
 

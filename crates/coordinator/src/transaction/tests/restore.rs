@@ -1,8 +1,8 @@
 //! A shard whose log comes from the backup of a cluster.
 
+use ottla_metadata::restore::ClusterRestore;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{ProducerEpoch, ProducerId};
-use ottla_metadata::restore::ClusterRestore;
 
 use super::world::{ProducerResult, World, partitions};
 use crate::shard::AppendFailure;

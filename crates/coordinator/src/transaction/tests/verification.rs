@@ -1,11 +1,11 @@
 //! Which batches may start a transaction in a partition, and which may continue one.
 
-use ottla_protocol::ids::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
-use ottla_storage::append::AppendOrigin;
-use ottla_storage::error::AppendError;
 use ottla_partition::NotAppended;
 use ottla_partition::role::{Assignment, Role};
 use ottla_partition::verification::{Verification, VerificationGuard};
+use ottla_protocol::ids::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
+use ottla_storage::append::AppendOrigin;
+use ottla_storage::error::AppendError;
 
 use super::world::{World, batch, partitions};
 use crate::transaction::message::{Markers, Producer};

@@ -5,24 +5,28 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicId, TopicPartition};
-use ottla_protocol::record::{BatchBuilder, BatchHeader, EndTxnMarker, RecordReader};
-use ottla_storage::fs::Source;
-use ottla_storage::fs::crash::CrashFs;
-use ottla_storage::{Disposition, Fs, LogConfig, LogDir, LogManager};
-use ottla_runtime::clock::SystemClock;
 use ottla_config::{BrokerConfig, TopicConfig};
 use ottla_metadata::restore::ClusterRestore;
 use ottla_partition::disk_space::DiskSpace;
 use ottla_partition::flusher::Flusher;
 use ottla_partition::topic_rules::TopicRules;
 use ottla_partition::{Isolation, Partition};
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{
+    Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicId, TopicPartition,
+};
+use ottla_protocol::record::{BatchBuilder, BatchHeader, EndTxnMarker, RecordReader};
+use ottla_runtime::clock::SystemClock;
+use ottla_storage::fs::Source;
+use ottla_storage::fs::crash::CrashFs;
+use ottla_storage::{Disposition, Fs, LogConfig, LogDir, LogManager};
 
 use crate::record::{CoordinatorRecord, EncodedRecord};
 use crate::shard::{AppendFailure, Deadline, Effect, Now, RecordOrigin, ReplyTo, Shard};
 use crate::transaction::markers::Marker;
-use crate::transaction::message::{Markers, Producer, Task, TransactionRequest, TransactionResponse};
+use crate::transaction::message::{
+    Markers, Producer, Task, TransactionRequest, TransactionResponse,
+};
 use crate::transaction::metadata::TransactionMetadata;
 use crate::transaction::records::TransactionRecord;
 use crate::transaction::state::Partitions;
@@ -168,7 +172,8 @@ impl World {
 
     /// Write one marker of a transaction.
     pub(super) fn write_marker(&self, markers: &Markers, partition: usize) {
-        let written = Marker::of(markers, 0).append_to(&self.partitions[partition], self.now.wall);
+        let written =
+            Marker::from_markers(markers, 0).append_to(&self.partitions[partition], self.now.wall);
         written.unwrap();
     }
 

@@ -1,10 +1,10 @@
 //! Consumers with fetch sessions see exactly what a request that lists all partitions would return at the same moment,
 //! while records are appended and deleted, topics are deleted and created again, leaders change, and sessions are lost.
 
+use ottla_metadata::record::ConfigRecord;
 use ottla_protocol::ids::{ProducerEpoch, ProducerId, Sequence};
 use ottla_protocol::record::EndTxnMarker;
 use ottla_protocol::testing::{Random, seeds};
-use ottla_metadata::record::ConfigRecord;
 
 use super::*;
 

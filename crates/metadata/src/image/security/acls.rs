@@ -138,10 +138,10 @@ impl AclsImage {
         host: IpAddr,
         mut visit: impl FnMut(MatchingAcls<'a>, Operations),
     ) {
-        let Some(acls) = self.of_type(resource_type) else {
+        let Some(acls) = self.for_type(resource_type) else {
             return;
         };
-        for (user, acls) in acls.of(holder).into_iter().flatten() {
+        for (user, acls) in acls.for_holder(holder).into_iter().flatten() {
             visit_matches(acls, name, user, host, &mut visit);
         }
     }
@@ -154,7 +154,7 @@ impl AclsImage {
         host: IpAddr,
         mut visit: impl FnMut(MatchingAcls<'a>, Operations),
     ) {
-        let Some(acls) = self.of_type(resource_type) else {
+        let Some(acls) = self.for_type(resource_type) else {
             return;
         };
         let groups = self.denials_by_group.keys();
@@ -172,17 +172,17 @@ impl AclsImage {
         host: IpAddr,
         mut visit: impl FnMut(i8, &str, Operations) -> bool,
     ) -> bool {
-        let Some(acls) = self.of_type(resource_type) else {
+        let Some(acls) = self.for_type(resource_type) else {
             return false;
         };
         let mut of_host = |pattern_type, name: &str, by_host: &ByHost| {
-            let mut operations = by_host.any_host.and(by_host.of(host));
+            let mut operations = by_host.any_host.and(by_host.for_host(host));
             for (_, more) in by_host.networks_with(host) {
                 operations = operations.and(*more);
             }
             visit(pattern_type, name, operations)
         };
-        let mut patterns = acls.of(holder).into_iter().flatten();
+        let mut patterns = acls.for_holder(holder).into_iter().flatten();
         patterns.any(|(_, acls)| acls.any(&mut of_host))
     }
 
@@ -205,13 +205,13 @@ impl AclsImage {
     /// Whether any ACL, of whatever principal, applies to the resource `name`.
     pub fn has_acls(&self, resource_type: i8, name: &str) -> bool {
         let mut count = 0;
-        if let Some(acls) = self.of_type(resource_type) {
+        if let Some(acls) = self.for_type(resource_type) {
             acls.count.for_each_match(name, |_, _, acls| count += acls);
         }
         count > 0
     }
 
-    fn of_type(&self, resource_type: i8) -> Option<&ResourceTypeAcls> {
+    fn for_type(&self, resource_type: i8) -> Option<&ResourceTypeAcls> {
         let acls = self.by_resource_type.get(index(resource_type)?);
         acls.map(Arc::as_ref)
     }
@@ -239,7 +239,7 @@ impl AclsImage {
         // The same IPv6 address or network can be written in several ways, and another ACL may still name it.
         if removed.0.host.contains([':', '/']) {
             let others = self.with_other_hosts(&removed);
-            if let Some(acls) = self.of_type_mut(removed.0.resource_type) {
+            if let Some(acls) = self.for_type_mut(removed.0.resource_type) {
                 others.iter().for_each(|other| acls.set(&other.0, true));
             }
         }
@@ -285,7 +285,7 @@ impl AclsImage {
                 self.denials_by_group.remove_mut(group);
             }
         }
-        let Some(acls) = self.of_type_mut(acl.resource_type) else {
+        let Some(acls) = self.for_type_mut(acl.resource_type) else {
             return;
         };
         acls.count
@@ -293,7 +293,7 @@ impl AclsImage {
         acls.set(acl, is_added);
     }
 
-    fn of_type_mut(&mut self, resource_type: i8) -> Option<&mut ResourceTypeAcls> {
+    fn for_type_mut(&mut self, resource_type: i8) -> Option<&mut ResourceTypeAcls> {
         let acls = self.by_resource_type.get_mut(index(resource_type)?);
         acls.map(Arc::make_mut)
     }
@@ -333,7 +333,7 @@ fn visit_matches<'a>(
             visit(acls, operations);
         };
         visit(HostPattern::Any, by_host.any_host);
-        visit(HostPattern::Address(host), by_host.of(host));
+        visit(HostPattern::Address(host), by_host.for_host(host));
         for (network, operations) in by_host.networks_with(host) {
             visit(HostPattern::Network(*network), *operations);
         }
@@ -346,7 +346,7 @@ fn index(resource_type: i8) -> Option<usize> {
 
 impl ResourceTypeAcls {
     /// The ACLs that apply to `holder`, each with the name in them.
-    fn of<'a>(&self, holder: Holder<'a>) -> [Option<(&'a str, &PatternMap<ByHost>)>; 2] {
+    fn for_holder<'a>(&self, holder: Holder<'a>) -> [Option<(&'a str, &PatternMap<ByHost>)>; 2] {
         match holder {
             Holder::User(user) => [
                 Some((WILDCARD, &self.of_everyone)),
@@ -398,7 +398,7 @@ impl Operations {
 
 impl ByHost {
     /// What the ACLs for this very address say.
-    fn of(&self, host: IpAddr) -> Operations {
+    fn for_host(&self, host: IpAddr) -> Operations {
         if self.hosts.is_empty() {
             return Operations::default();
         }

@@ -5,10 +5,12 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::os::fd::AsFd;
 use std::sync::LazyLock;
 
-use rustls::crypto::aws_lc_rs::cipher_suite::{TLS13_AES_256_GCM_SHA384, TLS13_CHACHA20_POLY1305_SHA256};
+use ottla_runtime::platform;
+use rustls::crypto::aws_lc_rs::cipher_suite::{
+    TLS13_AES_256_GCM_SHA384, TLS13_CHACHA20_POLY1305_SHA256,
+};
 use rustls::crypto::cipher::{AeadKey, Iv};
 use rustls::{ConnectionTrafficSecrets as Secrets, SupportedCipherSuite};
-use ottla_runtime::platform;
 
 /// What the kernel can do with the connections of TLS listeners.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,14 +32,16 @@ static SUPPORT: LazyLock<KernelTls> = LazyLock::new(|| {
 
 impl KernelTls {
     /// What this machine's kernel can do. Only the first call asks it.
-    pub fn of_this_machine() -> Self {
+    pub fn for_this_machine() -> Self {
         *SUPPORT
     }
 
     /// Tell the operator who encrypts, and what would be faster.
     pub fn log(self) {
         match self {
-            Self::Missing if platform::is_portable() => ottla_runtime::info!("TLS: the broker encrypts"),
+            Self::Missing if platform::is_portable() => {
+                ottla_runtime::info!("TLS: the broker encrypts")
+            }
             Self::Missing => ottla_runtime::info!(
                 "TLS: the broker encrypts; if the kernel has the module `tls` (modprobe tls), stored records are sent \
                  without copies"

@@ -274,7 +274,7 @@ async fn the_client_may_end_the_connection() {
 
 #[tokio::test]
 async fn the_client_may_change_its_key() {
-    let can_change = KernelTls::of_this_machine() != KernelTls::FixedKey;
+    let can_change = KernelTls::for_this_machine() != KernelTls::FixedKey;
     for suite in &SUITES[..3] {
         let (mut stream, client) = connect_stream(*suite, |mut client| {
             let mut answer = [0; 6];
@@ -331,7 +331,7 @@ async fn no_key_is_used_for_too_long() {
         assert_eq!(read(&mut stream, 7).await.unwrap(), b"request");
         stream.count_sent(1);
         let has_limit = suite != SUITES[2];
-        let can_change = KernelTls::of_this_machine() != KernelTls::FixedKey;
+        let can_change = KernelTls::for_this_machine() != KernelTls::FixedKey;
         let has_new_key = suite == SUITES[0] && can_change;
         match read(&mut stream, 7).await {
             Ok(request) => {

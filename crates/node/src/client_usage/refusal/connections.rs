@@ -5,7 +5,7 @@ use super::{Cause, Refusal};
 impl Refusal<'_> {
     /// The broker has closed a connection. `label` is the `reason` in `ottla_clients_refused_total`. The `error` of a login
     /// or a TLS handshake may name a user or a certificate, and may tell whether a user exists.
-    pub fn of_connection(
+    pub fn for_connection(
         label: &'static str,
         software: Option<&str>,
         error: &dyn std::error::Error,
@@ -23,7 +23,7 @@ impl Refusal<'_> {
     }
 
     /// The body of a request does not match the schema of its API.
-    pub fn of_undecodable(api: &str, version: i16, error: &dyn std::error::Error) -> Self {
+    pub fn for_undecodable(api: &str, version: i16, error: &dyn std::error::Error) -> Self {
         let reason = format!("its {api} request of version {version} is malformed: {error}");
         let advice = if api.contains("Telemetry") {
             "Upgrade its library, or set enable.metrics.push=false in the client."
@@ -37,7 +37,7 @@ impl Refusal<'_> {
     }
 
     /// A connection to this listener has begun with a header of the PROXY protocol, of either version.
-    pub fn of_proxy_header(listener: &str) -> Self {
+    pub fn for_proxy_header(listener: &str) -> Self {
         let reason = format!(
             "it sends a PROXY protocol header to listener {listener}, which brokers do not accept"
         );
@@ -45,7 +45,7 @@ impl Refusal<'_> {
     }
 
     /// The client has connected to this controller listener, but has no request for a controller.
-    pub fn of_controller_listener(listener: &str) -> Self {
+    pub fn for_controller_listener(listener: &str) -> Self {
         let reason = format!(
             "it connects to the controller listener {listener}, which serves no producers or consumers"
         );
@@ -56,7 +56,7 @@ impl Refusal<'_> {
     }
 
     /// The client's address opens more connections than its quota allows.
-    pub fn of_connection_rate() -> Self {
+    pub fn for_connection_rate() -> Self {
         let reason = "its address exceeds the quota connection_creation_rate".to_owned();
         Self {
             advice: Some(
@@ -67,7 +67,7 @@ impl Refusal<'_> {
     }
 
     /// The client has rejected the certificate of this listener, which does not name the advertised host.
-    pub fn of_host_mismatch(listener: &str, mismatch: &str) -> Self {
+    pub fn for_host_mismatch(listener: &str, mismatch: &str) -> Self {
         let reason = format!("the certificate of listener {listener} {mismatch}");
         Self {
             advice: Some("Replace the broker's certificate, or correct advertised.listeners."),

@@ -9,7 +9,7 @@ use crate::client_usage::STALLED;
 
 impl<'a> Refusal<'a> {
     /// The broker has worked on a request for `local`, and the response has waited for `remote`.
-    pub fn of_slow_response(
+    pub fn for_slow_response(
         api: &'static str,
         topic: &'a str,
         local: Duration,
@@ -34,7 +34,7 @@ impl<'a> Refusal<'a> {
     }
 
     /// The quota with this key mutes a client for `time`.
-    pub(crate) fn of_quota_delay(api: &'static str, key: &str, time: Duration) -> Self {
+    pub(crate) fn for_quota_delay(api: &'static str, key: &str, time: Duration) -> Self {
         let reason = format!(
             "its quota {key} has delayed the last one by {}",
             span_of(time)

@@ -7,7 +7,7 @@ use super::{Cause, Refusal};
 
 impl<'a> Refusal<'a> {
     /// A producer has aborted a transaction. That is normal as long as it commits others.
-    pub(crate) fn of_abort(id: &'a str) -> Self {
+    pub(crate) fn for_abort(id: &'a str) -> Self {
         let reason =
             "it commits none in between, so consumers with read_committed get none of its records";
         Self {
@@ -18,7 +18,7 @@ impl<'a> Refusal<'a> {
     }
 
     /// A producer has asked for a new epoch while its transaction was open.
-    pub fn of_epoch_bump(id: &'a str) -> Self {
+    pub fn for_epoch_bump(id: &'a str) -> Self {
         let reason = "it asks for a new epoch in the middle of a transaction, which aborts what it has written so far";
         Self {
             resource_type: ResourceType::TransactionalId,
@@ -31,7 +31,7 @@ impl<'a> Refusal<'a> {
     }
 
     /// A Streams group gets no tasks, for the reason in its heartbeat's status. A new application sees that briefly.
-    pub fn of_topology(group: &'a str, detail: &str) -> Self {
+    pub fn for_topology(group: &'a str, detail: &str) -> Self {
         let reason = format!("its topology cannot run: {}", detail.trim_end_matches('.'));
         Self {
             resource_type: ResourceType::Group,

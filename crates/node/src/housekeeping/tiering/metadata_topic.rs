@@ -5,16 +5,16 @@ use std::io;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
-use ottla_protocol::ids::{Offset, TopicId};
-use ottla_protocol::record::BatchBuilder;
-use ottla_tiering::MetadataTopic;
-use ottla_tiering::host::Fetched;
-use ottla_tiering::record::TOPIC;
 use ottla_client::Lane;
-use ottla_runtime::computation::spawn;
 use ottla_coordinator::internal_topic;
 use ottla_coordinator::topic_client::{TopicClient, committed, read_own};
 use ottla_metadata::tier_metadata::creatable;
+use ottla_protocol::ids::{Offset, TopicId};
+use ottla_protocol::record::BatchBuilder;
+use ottla_runtime::computation::spawn;
+use ottla_tiering::MetadataTopic;
+use ottla_tiering::host::Fetched;
+use ottla_tiering::record::TOPIC;
 
 use super::BrokerHost;
 
@@ -76,7 +76,7 @@ impl BrokerHost {
             partitions: &self.partitions,
             metadata: &self.metadata,
             brokers: self.brokers.as_deref(),
-            lane: Lane::of_partition,
+            lane: Lane::for_partition,
         }
     }
 

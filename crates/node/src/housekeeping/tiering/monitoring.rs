@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use ottla_tiering::{Host, RemoteLogManager};
 use ottla_telemetry::{Collect, Name, Page, Telemetry};
+use ottla_tiering::{Host, RemoteLogManager};
 
 use super::{BrokerHost, upkeep};
 

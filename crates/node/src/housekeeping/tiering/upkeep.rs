@@ -8,18 +8,24 @@
 
 use std::time::Duration;
 
-use ottla_protocol::ids::{BrokerId, PartitionIndex};
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use ottla_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId as WireId, IncrementalAlterConfigsRequest};
-use ottla_tiering::record::TOPIC;
-use ottla_runtime::computation::spawn;
 use ottla_config::remote_storage::MetadataTopicSettings;
 use ottla_metadata::image::{ConfigResourceType, MetadataImage, PartitionRegistration};
 use ottla_metadata::service::MetadataService;
 use ottla_metadata::tier_metadata;
+use ottla_protocol::ids::{BrokerId, PartitionIndex};
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use ottla_protocol::messages::{
+    AlterPartitionReassignmentsRequest, BrokerId as WireId, IncrementalAlterConfigsRequest,
+};
+use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::Shutdown;
+use ottla_tiering::record::TOPIC;
 
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 /// The topic is checked at least this often.
@@ -39,7 +45,7 @@ struct Faults {
 }
 
 impl Faults {
-    fn of(image: &MetadataImage, settings: MetadataTopicSettings) -> Self {
+    fn from_image(image: &MetadataImage, settings: MetadataTopicSettings) -> Self {
         let Some(topic) = image.topics.by_name(TOPIC) else {
             return Self::default();
         };
@@ -112,7 +118,7 @@ fn with_more_replicas(
 fn faults(metadata: &MetadataService) -> Faults {
     let remote = metadata.config.remote_storage();
     remote.map_or_else(Faults::default, |remote| {
-        Faults::of(&metadata.image(), remote.metadata_topic)
+        Faults::from_image(&metadata.image(), remote.metadata_topic)
     })
 }
 
@@ -251,7 +257,7 @@ mod tests {
             (&[1, 2, 3], &[1], &[]),
         ];
         for (of_map, of_tiered, expected) in table {
-            let faults = Faults::of(&image(of_map, of_tiered), SETTINGS);
+            let faults = Faults::from_image(&image(of_map, of_tiered), SETTINGS);
             let moved = faults.moves.iter().flat_map(|(_, replicas)| replicas);
             assert_eq!(moved.map(|id| id.0).collect::<Vec<_>>(), expected);
             assert_eq!(faults.replicas.is_some(), !expected.is_empty());
@@ -261,7 +267,7 @@ mod tests {
     #[test]
     fn a_topic_that_a_client_has_created_gets_its_configs() {
         let needs = |of_map: &[i32], name, value: &str| {
-            let faults = Faults::of(&image(of_map, &[1]), SETTINGS);
+            let faults = Faults::from_image(&image(of_map, &[1]), SETTINGS);
             faults.configs.contains(&(name, value.to_owned()))
         };
         assert!(needs(&[1], "retention.ms", "-1") && needs(&[1], "retention.bytes", "-1"));

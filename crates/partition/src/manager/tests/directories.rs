@@ -2,11 +2,14 @@
 
 use std::path::PathBuf;
 
+use ottla_metadata::image::MetadataProvenance;
+use ottla_metadata::record::{
+    DIRECTORY_LOST, DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED, FeatureLevelRecord,
+    METADATA_VERSION_FEATURE, MetadataVersion, PartitionChangeRecord,
+};
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_storage::AppendOrigin;
 use ottla_storage::meta_properties::MetaProperties;
-use ottla_metadata::image::MetadataProvenance;
-use ottla_metadata::record::{DIRECTORY_LOST, DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED, FeatureLevelRecord, METADATA_VERSION_FEATURE, MetadataVersion, PartitionChangeRecord};
 
 use super::*;
 use crate::testing::batch;

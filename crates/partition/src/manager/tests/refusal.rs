@@ -1,10 +1,10 @@
 //! Replicas of tiered topics, at the start and when a topic becomes tiered.
 
+use ottla_metadata::record::RemoveTopicRecord;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::Offset;
 use ottla_storage::checkpoint::{Offsets, parse_offsets};
 use ottla_storage::fs::{OpenMode, read_small, write_atomically};
-use ottla_metadata::record::RemoveTopicRecord;
 
 use super::*;
 use crate::testing::{Node, batch};

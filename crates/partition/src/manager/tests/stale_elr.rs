@@ -1,11 +1,14 @@
 //! Broker 1 under controllers that keep removed replicas in the ELR.
 
+use ottla_metadata::features::{MAJORITY_FEATURE, REASSIGNMENT_FEATURE};
+use ottla_metadata::format::ELR_FEATURE;
+use ottla_metadata::record::{
+    BrokerFeature, ControllerFeature, DIRECTORY_LOST, FeatureLevelRecord, MetadataVersion,
+    PartitionChangeRecord, RegisterBrokerRecord, RegisterControllerRecord, RemoveTopicRecord,
+};
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_presence::INCOMPLETE;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
-use ottla_metadata::features::{MAJORITY_FEATURE, REASSIGNMENT_FEATURE};
-use ottla_metadata::format::ELR_FEATURE;
-use ottla_metadata::record::{BrokerFeature, ControllerFeature, DIRECTORY_LOST, FeatureLevelRecord, MetadataVersion, PartitionChangeRecord, RegisterBrokerRecord, RegisterControllerRecord, RemoveTopicRecord};
 use ottla_telemetry::problem::Kind;
 
 use super::*;

@@ -3,21 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::ClientError;
+use ottla_metadata::broker_epoch::BrokerEpoch;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use ottla_protocol::ids::Offset;
 use ottla_protocol::messages::BrokerRegistrationRequest;
+use ottla_runtime::clock::Clock;
+use ottla_runtime::computation::spawn;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use uuid::Uuid;
-use ottla_client::ClientError;
-use ottla_runtime::clock::Clock;
-use ottla_runtime::computation::spawn;
-use ottla_metadata::broker_epoch::BrokerEpoch;
 
 use super::{Event, Lifecycle, Message, Phase, Status};
 use crate::cluster::controller_channel::ControllerChannel;
-use crate::cluster::presence::{Sending, registration_for};
+use crate::cluster::liveness::{Sending, registration_for};
 use crate::cluster::registration::explain;
 use crate::cluster::status::MemberStatus;
 
@@ -63,7 +63,7 @@ pub(in crate::cluster) struct Dependencies {
     /// The features that only Ottla's controllers are told.
     pub(in crate::cluster) own_features: Vec<(String, i16)>,
     /// The signs of life end with the heartbeats.
-    pub(in crate::cluster) _presence: Sending,
+    pub(in crate::cluster) _liveness: Sending,
     pub(in crate::cluster) epoch: BrokerEpoch,
     /// The last metadata offset that all parts of this broker have applied.
     pub(in crate::cluster) applied: watch::Receiver<Offset>,

@@ -7,27 +7,32 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use ottla_protocol::ResponseError;
-use ottla_protocol::declared::alter_share_group_offsets::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic};
-use ottla_protocol::declared::ottla_mirror::MirrorSync;
-use ottla_protocol::ids::{Offset, PartitionIndex};
-use ottla_protocol::messages::OffsetCommitRequest;
-use ottla_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_client::configs::text;
+use ottla_client::mirror::group_mismatch::{BothSides, Mismatch};
+use ottla_client::mirror::source_group;
+use ottla_client::mirror::source_group::{Answer, Committed, Fetched, GroupOffsets, SourceGroup};
 use ottla_client::{ClientError, group_id, topic_name};
 use ottla_config::mirror_source::pattern;
+use ottla_config::topic_name::OFFSETS_TOPIC;
 use ottla_coordinator::group::lag::Position;
 use ottla_coordinator::group::message::{GroupRequest, GroupResponse, Origin};
 use ottla_coordinator::share::message::SharePartitionKey;
 use ottla_coordinator::share_progress;
-use ottla_storage::lock::lock;
-use ottla_config::topic_name::OFFSETS_TOPIC;
-use ottla_client::mirror::group_mismatch::{BothSides, Mismatch};
-use ottla_client::mirror::source_group;
-use ottla_client::mirror::source_group::{Answer, Committed, Fetched, GroupOffsets, SourceGroup};
-use ottla_partition::topic::Topic;
 use ottla_metadata::response_budget::ResponseBudget;
+use ottla_partition::topic::Topic;
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::alter_share_group_offsets::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
+    AlterShareGroupOffsetsRequestTopic,
+};
+use ottla_protocol::declared::ottla_mirror::MirrorSync;
+use ottla_protocol::ids::{Offset, PartitionIndex};
+use ottla_protocol::messages::OffsetCommitRequest;
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ottla_storage::lock::lock;
 
 use super::pass::Pass;
 use crate::mirror::dependencies::Dependencies;

@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use ottla_protocol::messages::MetadataResponse;
-use uuid::Uuid;
+use ottla_client::mirror::source_topic::name_of;
 use ottla_client::{Client, ClientError};
 use ottla_config::mirror_topic::Mirror;
-use ottla_client::mirror::source_topic::name_of;
 use ottla_partition::topic::Topic;
+use ottla_protocol::messages::MetadataResponse;
+use uuid::Uuid;
 
 use crate::mirror::dependencies::Dependencies;
 use crate::mirror::source::Source;

@@ -26,7 +26,11 @@ pub(super) struct Steps {
 impl Steps {
     /// `has_lowest_id` is about the running brokers. `selects_topics` is whether the settings of the source name topics
     /// that are mirrored without a command.
-    pub(super) fn of(occasion: Occasion, has_lowest_id: bool, selects_topics: bool) -> Self {
+    pub(super) fn for_occasion(
+        occasion: Occasion,
+        has_lowest_id: bool,
+        selects_topics: bool,
+    ) -> Self {
         Self {
             copies_groups: occasion != Occasion::FirstContact,
             updates_topics: has_lowest_id,
@@ -45,7 +49,8 @@ mod tests {
     #[test]
     fn each_broker_copies_groups_once_the_source_was_reached() {
         for has_lowest_id in [false, true] {
-            let copies = OCCASIONS.map(|it| Steps::of(it, has_lowest_id, true).copies_groups);
+            let copies =
+                OCCASIONS.map(|it| Steps::for_occasion(it, has_lowest_id, true).copies_groups);
             assert_eq!(copies, [false, true, true]);
         }
     }
@@ -53,15 +58,16 @@ mod tests {
     #[test]
     fn only_the_broker_with_the_lowest_id_changes_topics() {
         for occasion in OCCASIONS {
-            let other = Steps::of(occasion, false, true);
+            let other = Steps::for_occasion(occasion, false, true);
             assert!(!other.updates_topics && !other.creates_topics);
-            assert!(Steps::of(occasion, true, false).updates_topics);
+            assert!(Steps::for_occasion(occasion, true, false).updates_topics);
         }
     }
 
     #[test]
     fn selected_topics_are_created_except_in_a_promotion() {
-        let creates = |selects| OCCASIONS.map(|it| Steps::of(it, true, selects).creates_topics);
+        let creates =
+            |selects| OCCASIONS.map(|it| Steps::for_occasion(it, true, selects).creates_topics);
         assert_eq!(creates(true), [true, true, false]);
         assert_eq!(creates(false), [false; 3]);
     }

@@ -3,23 +3,27 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use ottla_client::configs::{APPEND, PER_REQUEST, SET, SUBTRACT, TOPIC, text};
+use ottla_client::mirror::new_mirrors::{Defaults, NewMirrors, own_configs};
+use ottla_client::mirror::source_topic;
+use ottla_client::mirror::source_topic::{
+    PARTITIONS_PER_REQUEST, SourceTopic, is_internal, name_of,
+};
+use ottla_client::mirror::state::unconfigured;
+use ottla_client::mirror::topic_settings::Configs;
+use ottla_client::{ClientError, Lane, OffsetSpec, check, topic_name};
+use ottla_config::mirror_source::pattern;
+use ottla_config::mirror_topic::{DIVERGED, FIRST_COPY};
+use ottla_coordinator::group::lag::Position;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_mirror::OttlaMirrorRequest;
 use ottla_protocol::ids::{Offset, PartitionIndex};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use ottla_protocol::messages::{CreatePartitionsRequest, IncrementalAlterConfigsRequest};
-use ottla_client::configs::{APPEND, PER_REQUEST, SET, SUBTRACT, TOPIC, text};
-use ottla_client::{ClientError, Lane, OffsetSpec, check, topic_name};
-use ottla_config::mirror_source::pattern;
-use ottla_config::mirror_topic::{DIVERGED, FIRST_COPY};
-use ottla_coordinator::group::lag::Position;
-use ottla_client::mirror::new_mirrors::{Defaults, NewMirrors, own_configs};
-use ottla_client::mirror::state::unconfigured;
-use ottla_client::mirror::source_topic;
-use ottla_client::mirror::source_topic::{PARTITIONS_PER_REQUEST, SourceTopic, is_internal, name_of};
-use ottla_client::mirror::topic_settings::Configs;
 use ottla_telemetry::log::Repeats;
 
 use super::pass::Pass;
@@ -82,7 +86,7 @@ pub(super) async fn create(pass: &Pass<'_>, problems: &mut Vec<String>) -> Resul
         started: pass.broker.clock.now(),
         is_tiered: settings.is_tiered,
         replication_factor: None,
-        defaults: Defaults::of(&defaults, metadata.image().cluster.brokers().len()),
+        defaults: Defaults::from_response(&defaults, metadata.image().cluster.brokers().len()),
         more_configs: &[],
     };
     for request in mirrors.requests(&new) {

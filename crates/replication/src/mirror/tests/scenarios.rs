@@ -1,11 +1,11 @@
 //! Compaction, retention, transactions and damage at the source.
 
+use ottla_client::mirror::batches::{ProducerIds, is_mirrored};
+use ottla_metadata::record::ConfigRecord;
+use ottla_partition::testing::Node;
 use ottla_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence};
 use ottla_protocol::record::{BatchBuilder, EndTxnMarker};
 use ottla_protocol::testing::{Random, seeds};
-use ottla_metadata::record::ConfigRecord;
-use ottla_client::mirror::batches::{ProducerIds, is_mirrored};
-use ottla_partition::testing::Node;
 
 use super::*;
 use crate::mirror::open_transactions::abort_all;
@@ -104,7 +104,7 @@ fn a_trimmed_or_empty_source_gives_its_offsets() {
                 };
                 leader.fetcher.reconnect();
                 assert_eq!(leader.copy(&source), Copying);
-                let copied = Visible::of(&partition);
+                let copied = Visible::from_partition(&partition);
                 assert_eq!(
                     (copied.start, copied.end, copied.records()),
                     (source.start, source.end, source.records())
@@ -175,8 +175,11 @@ fn a_source_that_has_changed_is_followed_only_if_that_is_explained() {
             "{found:?}, not {expected:?}"
         );
         match expected {
-            Copying => assert_eq!(Visible::of(&partition).end, 5),
-            _ => assert_eq!(Visible::of(&partition).records(), first.records()),
+            Copying => assert_eq!(Visible::from_partition(&partition).end, 5),
+            _ => assert_eq!(
+                Visible::from_partition(&partition).records(),
+                first.records()
+            ),
         }
     }
 }
@@ -243,7 +246,10 @@ fn records_that_expire_during_the_first_copy_are_counted() {
         }
         let later = source(5, "f g");
         assert_eq!(leader.copy(&later), Copying);
-        assert_eq!(Visible::of(&partition).records(), later.records());
+        assert_eq!(
+            Visible::from_partition(&partition).records(),
+            later.records()
+        );
         assert_eq!(leader.led.progress().expired, 3);
         assert!(matches!(
             leader.copy(&source(9, "j")),
@@ -305,7 +311,10 @@ fn a_batch_above_an_older_high_watermark_is_fetched_again_at_once() {
     assert_eq!(leader.led.progress().condition, Copying);
     assert_eq!(partition.reader().log_end_offset(), Offset(1));
     step(&mut leader, &whole);
-    assert_eq!(Visible::of(&partition).records(), whole.records());
+    assert_eq!(
+        Visible::from_partition(&partition).records(),
+        whole.records()
+    );
 }
 
 #[test]
@@ -417,7 +426,7 @@ fn only_a_promotion_lets_this_cluster_write() {
 #[test]
 fn the_mapping_of_producer_ids_never_changes() {
     // SHA-256 of "abc" begins with ba7816bf8f01cfea.
-    let ids = ProducerIds::of_cluster("abc");
+    let ids = ProducerIds::for_cluster("abc");
     let mapped = ids.map(ProducerId(1));
     assert_eq!(mapped, ProducerId(0x7a78_16bf_8f01_cfeb));
     assert!(is_mirrored(ids.map(ProducerId((1 << 62) - 1))));
@@ -444,7 +453,10 @@ fn damaged_records_are_never_stored() {
             "byte {at}"
         );
         assert_eq!(
-            (leader.copy(&whole), Visible::of(&partition).records()),
+            (
+                leader.copy(&whole),
+                Visible::from_partition(&partition).records()
+            ),
             (Copying, whole.records())
         );
     }
@@ -463,7 +475,10 @@ fn offsets_that_are_damaged_in_one_response_change_nothing() {
         let data = leader.ask(&damaged).unwrap();
         leader.receive(data.with_log_start_offset(1 << 40));
         assert_eq!(
-            (leader.copy(&whole), Visible::of(&partition).records()),
+            (
+                leader.copy(&whole),
+                Visible::from_partition(&partition).records()
+            ),
             (Copying, whole.records())
         );
     }
@@ -473,7 +488,10 @@ fn offsets_that_are_damaged_in_one_response_change_nothing() {
 fn a_topic_that_was_compacted_earlier_keeps_its_gaps() {
     let ((_node, partition, mut leader), source) = (mirror(&[]), source(0, "- a - b- c - d - e"));
     assert_eq!(
-        (leader.copy(&source), Visible::of(&partition).records()),
+        (
+            leader.copy(&source),
+            Visible::from_partition(&partition).records()
+        ),
         (Copying, source.records())
     );
 }

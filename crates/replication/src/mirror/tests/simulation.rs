@@ -44,7 +44,10 @@ impl Pair {
         else {
             return;
         };
-        let (visible, history) = (Visible::of(source), self.histories.last_mut().unwrap());
+        let (visible, history) = (
+            Visible::from_partition(source),
+            self.histories.last_mut().unwrap(),
+        );
         if visible.end > history.end {
             *history = visible.clone();
         }
@@ -63,7 +66,7 @@ impl Pair {
     fn check(&mut self) {
         for partition in self.mirror.leaders() {
             if partition.offsets().high_watermark.0 > self.committed.end {
-                self.committed = Visible::of(&partition);
+                self.committed = Visible::from_partition(&partition);
                 let copied = self.committed.records();
                 assert!(
                     self.histories

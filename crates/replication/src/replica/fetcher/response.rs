@@ -13,14 +13,14 @@
 
 use std::time::Duration;
 
+use ottla_partition::Partition;
+use ottla_partition::follower::{FetchedFromLeader, FollowError, Truncation};
+use ottla_partition::manager::ReplicationFailure;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::messages::FetchResponse;
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_storage::error::AppendError;
-use ottla_partition::Partition;
-use ottla_partition::follower::{FetchedFromLeader, FollowError, Truncation};
-use ottla_partition::manager::ReplicationFailure;
 use ottla_telemetry::log::Repeats;
 
 use super::truncation::{truncation_offset, truncation_out_of_range};

@@ -1,8 +1,8 @@
 //! Where a follower truncates its log: at the point where its leader epochs diverge from the leader's (KIP-101,
 //! KIP-279), or when its end is outside the leader's log.
 
-use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_partition::follower::Truncation;
+use ottla_protocol::ids::{LeaderEpoch, Offset};
 
 use super::LeaderLog;
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use ottla_partition::Partition;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::record::BatchHeader;
 use ottla_storage::fs::read_up_to;
-use ottla_partition::Partition;
 
 /// Everything that any replica has considered committed.
 #[derive(Default)]

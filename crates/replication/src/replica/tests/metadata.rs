@@ -5,23 +5,36 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::BrokerConfig;
+use ottla_controller::decisions::{BrokerHeartbeatManager, Controller, Decision};
+use ottla_controller::testing::{CLUSTER_ID, registration};
+use ottla_metadata::delta::MetadataDelta;
+use ottla_metadata::features::{
+    CLEAR_ELR_FEATURE, FLUSH_FEATURE, MAJORITY_FEATURE, PRESENCE_FEATURE, REPLICA_FIELDS_FEATURE,
+};
+use ottla_metadata::image::{MetadataImage, PartitionRegistration};
+use ottla_metadata::record::{
+    ConfigRecord, ControllerFeature, DIRECTORY_LOST, FeatureLevelRecord, MetadataRecord,
+    MetadataVersion, PartitionChangeRecord, PartitionRecord, RegisterControllerRecord,
+    RemoveTopicRecord, TopicRecord,
+};
+use ottla_partition::manager::ReplicaDirectory;
 use ottla_protocol::declared::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use ottla_protocol::declared::ottla_presence::{OttlaPresenceRequest, OttlaReplicaLog};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use ottla_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+use ottla_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use ottla_protocol::messages::assign_replicas_to_dirs_request::{
+    DirectoryData, PartitionData, TopicData,
+};
 use ottla_protocol::messages::broker_registration_request::Feature;
-use ottla_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionRequest, AlterPartitionResponse, AssignReplicasToDirsRequest, BrokerId as WireId, TopicName};
+use ottla_protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionRequest, AlterPartitionResponse,
+    AssignReplicasToDirsRequest, BrokerId as WireId, TopicName,
+};
 use uuid::Uuid;
-use ottla_config::BrokerConfig;
-use ottla_controller::decisions::{BrokerHeartbeatManager, Controller, Decision};
-use ottla_metadata::features::{CLEAR_ELR_FEATURE, FLUSH_FEATURE, MAJORITY_FEATURE, PRESENCE_FEATURE, REPLICA_FIELDS_FEATURE};
-use ottla_metadata::delta::MetadataDelta;
-use ottla_metadata::image::{MetadataImage, PartitionRegistration};
-use ottla_metadata::record::{ConfigRecord, ControllerFeature, DIRECTORY_LOST, FeatureLevelRecord, MetadataRecord, MetadataVersion, PartitionChangeRecord, PartitionRecord, RegisterControllerRecord, RemoveTopicRecord, TopicRecord};
-use ottla_controller::testing::{CLUSTER_ID, registration};
-use ottla_partition::manager::ReplicaDirectory;
 
 pub(super) const TOPIC: &str = "t";
 pub(super) const TOPIC_ID: TopicId = TopicId(Uuid::from_u128(700));

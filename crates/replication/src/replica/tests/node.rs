@@ -5,30 +5,32 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
-use ottla_protocol::messages::fetch_request::FetchPartition;
-use ottla_protocol::messages::fetch_response::{EpochEndOffset, FetchableTopicResponse, PartitionData};
-use ottla_protocol::messages::{FetchRequest, FetchResponse};
-use ottla_protocol::replica_fields::FollowerProgress;
-use ottla_storage::fs::crash::CrashFs;
-use ottla_storage::fs::{Source, read_up_to};
-use ottla_storage::read::FileRange;
-use ottla_storage::{Fs, LogDir, MetaProperties};
-use tokio::sync::mpsc::UnboundedReceiver;
-use uuid::Uuid;
-use ottla_runtime::clock::{Clock, ManualClock};
 use ottla_config::BrokerConfig;
+use ottla_controller::testing::CLUSTER_ID;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::metadata_publisher::MetadataPublisher;
-use ottla_controller::testing::CLUSTER_ID;
 use ottla_partition::Partition;
 use ottla_partition::fetch_session::cache::FetchSessionCache;
 use ottla_partition::fetch_session::{Answer, CachedPartitions, INITIAL_EPOCH, KnownOffsets};
 use ottla_partition::follower_fetch::FollowerQuery;
 use ottla_partition::manager::{PartitionManager, ReplicaDirectory};
 use ottla_partition::replication::ReplicaEvent;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+use ottla_protocol::messages::fetch_request::FetchPartition;
+use ottla_protocol::messages::fetch_response::{
+    EpochEndOffset, FetchableTopicResponse, PartitionData,
+};
+use ottla_protocol::messages::{FetchRequest, FetchResponse};
+use ottla_protocol::replica_fields::FollowerProgress;
+use ottla_runtime::clock::{Clock, ManualClock};
+use ottla_storage::fs::crash::CrashFs;
+use ottla_storage::fs::{Source, read_up_to};
+use ottla_storage::read::FileRange;
+use ottla_storage::{Fs, LogDir, MetaProperties};
 use ottla_telemetry::Telemetry;
+use tokio::sync::mpsc::UnboundedReceiver;
+use uuid::Uuid;
 
 use super::metadata::{Metadata, ONLY, TOPIC, directory_of};
 use crate::replica::alter_partition_manager::{AlterPartitionManager, PendingAlterPartition};
@@ -379,7 +381,7 @@ impl Node {
         let topic = topic.ok_or(ResponseError::UnknownTopicId)?;
         let epoch = LeaderEpoch(query.current_leader_epoch);
         let partition = topic.partition_in(epoch, PartitionIndex(query.partition))?;
-        let progress = FollowerProgress::of(query);
+        let progress = FollowerProgress::from_partition(query);
         let query = FollowerQuery {
             follower: BrokerId(request.replica_state.replica_id.0),
             broker_epoch: request.replica_state.replica_epoch,

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::record::DIRECTORY_LOST;
+use ottla_partition::Partition;
+use ottla_partition::pending_commits::PendingCommits;
 use ottla_protocol::ids::{BrokerId, Offset, Timestamp};
 use ottla_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, FetchRequest};
 use ottla_protocol::record::{BatchBuilder, ValidBatch};
 use ottla_protocol::testing::Random;
-use ottla_storage::fs::crash::CrashFs;
 use ottla_runtime::clock::{Clock, ManualClock};
-use ottla_metadata::record::DIRECTORY_LOST;
-use ottla_partition::Partition;
-use ottla_partition::pending_commits::PendingCommits;
+use ottla_storage::fs::crash::CrashFs;
 
 use super::checker::{Checker, check_epochs, content};
 use super::metadata::{Metadata, SESSION};

@@ -28,10 +28,10 @@ async fn waiting_task(
     (wake, task)
 }
 
-fn wake_as_guest(wake: oneshot::Sender<()>) -> thread::ThreadId {
-    let guest = thread::spawn(|| hold_back(|| wake.send(())).1.run_here());
-    let id = guest.thread().id();
-    guest.join().unwrap();
+fn wake_inline(wake: oneshot::Sender<()>) -> thread::ThreadId {
+    let inline_task = thread::spawn(|| hold_back(|| wake.send(())).1.run_here());
+    let id = inline_task.thread().id();
+    inline_task.join().unwrap();
     id
 }
 
@@ -83,10 +83,10 @@ async fn a_guest_goes_on_until_the_task_returns_to_the_runtime() {
         report.send(thread::current().id()).unwrap();
     })
     .await;
-    let guest = wake_as_guest(wake);
+    let inline_task = wake_inline(wake);
     task.await.unwrap();
-    let by_guest: Vec<bool> = threads.iter().map(|id| id == guest).collect();
-    assert_eq!(by_guest, [true, false]);
+    let by_inline_poll: Vec<bool> = threads.iter().map(|id| id == inline_task).collect();
+    assert_eq!(by_inline_poll, [true, false]);
 }
 
 #[tokio::test]
@@ -95,7 +95,7 @@ async fn a_runtime_with_one_thread_has_no_guests() {
     let (report, ran_on) = mpsc::channel();
     let then = async move { report.send(thread::current().id()).unwrap() };
     let (wake, task) = waiting_task(then).await;
-    wake_as_guest(wake);
+    wake_inline(wake);
     task.await.unwrap();
     assert_eq!(ran_on.recv(), Ok(here));
 }
@@ -103,7 +103,7 @@ async fn a_runtime_with_one_thread_has_no_guests() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_panic_ends_the_task_but_not_its_guest() {
     let (wake, task) = waiting_task(async { panic!("a fault in a handler") }).await;
-    wake_as_guest(wake);
+    wake_inline(wake);
     task.await.unwrap();
 }
 
@@ -119,11 +119,11 @@ async fn the_work_is_dropped_with_its_task_although_a_waker_is_left() {
 async fn a_task_that_a_worker_has_gone_on_with_is_left_to_the_workers() {
     let (report, polls) = mpsc::channel();
     let note = poll_fn(move |context| {
-        report.send((IS_GUEST.get(), context.waker().clone())).ok();
+        report.send((IS_INLINE.get(), context.waker().clone())).ok();
         Poll::Pending
     });
     let task = tokio::spawn(Relay::start().unwrap().run(Box::pin(note)));
-    let guest = thread::spawn(move || {
+    let inline_task = thread::spawn(move || {
         let (_, waker) = polls.recv().unwrap();
         let ((), woken) = hold_back(|| waker.wake_by_ref());
         waker.wake();
@@ -131,6 +131,6 @@ async fn a_task_that_a_worker_has_gone_on_with_is_left_to_the_workers() {
         woken.run_here();
         polls.recv().unwrap().0
     });
-    assert!(!guest.join().unwrap(), "the guest has polled it");
+    assert!(!inline_task.join().unwrap(), "the guest has polled it");
     task.abort();
 }

@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla_protocol::ids::Timestamp;
 use ottla_config::SystemProperties;
 use ottla_config::sasl::kerberos::KerberosConfig;
+use ottla_protocol::ids::Timestamp;
 use ottla_storage::lock::lock;
 
 use super::KerberosError;
@@ -207,7 +207,7 @@ impl Acceptor {
 }
 
 fn supported(part: &'static str, number: i64) -> Result<EncryptionType, KerberosError> {
-    EncryptionType::of(number).ok_or_else(|| KerberosError::EncryptionType {
+    EncryptionType::from_number(number).ok_or_else(|| KerberosError::EncryptionType {
         part,
         name: EncryptionType::name_of_other(number),
     })

@@ -18,13 +18,13 @@ pub(super) const CONTEXT: u8 = 0xa0;
 pub(super) struct Fields<'a>(Vec<&'a [u8]>);
 
 impl<'a> Fields<'a> {
-    pub(super) fn of(sequence: &'a [u8]) -> Option<Self> {
+    pub(super) fn from_bytes(sequence: &'a [u8]) -> Option<Self> {
         elements(sequence).map(Self)
     }
 
     /// The sequence inside a value with this tag.
     pub(super) fn inside(tag: u8, value: &'a [u8]) -> Option<Self> {
-        Self::of(content(tag, value)?)
+        Self::from_bytes(content(tag, value)?)
     }
 
     /// The encoded value of a field; `None` if the field is absent.

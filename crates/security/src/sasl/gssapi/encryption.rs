@@ -46,7 +46,7 @@ impl EncryptionType {
         Self::Aes256Sha384,
     ];
 
-    pub(super) fn of(number: i64) -> Option<Self> {
+    pub(super) fn from_number(number: i64) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| *kind as i64 == number)
     }
 

@@ -51,8 +51,12 @@ impl Keytab {
                 names.join(", ")
             ));
         };
-        let usable =
-            |it: &&Entry<'_>| Some((it.version, Key::new(EncryptionType::of(it.kind)?, it.key)?));
+        let usable = |it: &&Entry<'_>| {
+            Some((
+                it.version,
+                Key::new(EncryptionType::from_number(it.kind)?, it.key)?,
+            ))
+        };
         let keys: Vec<_> = own.iter().filter_map(usable).collect();
         if keys.is_empty() {
             let kind = EncryptionType::name_of_other(first.kind);

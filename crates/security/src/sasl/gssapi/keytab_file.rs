@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
-use ottla_runtime::computation::spawn;
 use ottla_config::input::read_file;
+use ottla_runtime::computation::spawn;
 use ottla_storage::lock::lock;
 
 use super::keytab::Keytab;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use ottla_text::{EncodingError, check_decoded};
 use ottla_config::SystemProperties;
 use ottla_config::input::read_file;
+use ottla_text::{EncodingError, check_decoded};
 
 use super::encryption::EncryptionType;
 

@@ -95,7 +95,7 @@ impl Request {
 
 impl Encrypted {
     fn read(value: &[u8]) -> Option<Self> {
-        let fields = Fields::of(value)?;
+        let fields = Fields::from_bytes(value)?;
         Some(Self {
             kind: integer(fields.get(0)?)?,
             key_version: fields.get(1).and_then(unsigned),
@@ -106,7 +106,7 @@ impl Encrypted {
 
 impl RawKey {
     fn read(value: &[u8]) -> Option<Self> {
-        let fields = Fields::of(value)?;
+        let fields = Fields::from_bytes(value)?;
         Some(Self {
             kind: integer(fields.get(0)?)?,
             bytes: der::content(OCTET_STRING, fields.get(1)?)?.to_vec(),
@@ -139,7 +139,7 @@ impl Authenticator {
 
     fn read(plain: &[u8]) -> Option<Self> {
         let fields = Fields::inside(APPLICATION + AUTHENTICATOR_TYPE, plain)?;
-        let checksum = Fields::of(fields.get(3)?)?;
+        let checksum = Fields::from_bytes(fields.get(3)?)?;
         if integer(fields.get(0)?)? != i64::from(VERSION)
             || integer(checksum.get(0)?)? != GSS_CHECKSUM
         {
@@ -201,7 +201,7 @@ pub(super) fn framed(id: [u8; 2], message: &[u8]) -> Option<Vec<u8>> {
 /// `None` unless it is UTF-8. Java replaces invalid bytes, which gives different clients the same name.
 fn name(realm: &[u8], name: &[u8]) -> Option<KerberosName> {
     let text = |value: &[u8]| String::from_utf8(der::content(GENERAL_STRING, value)?.to_vec()).ok();
-    let parts = der::elements(Fields::of(name)?.get(1)?)?;
+    let parts = der::elements(Fields::from_bytes(name)?.get(1)?)?;
     Some(KerberosName {
         parts: parts.into_iter().map(text).collect::<Option<_>>()?,
         realm: text(realm)?,

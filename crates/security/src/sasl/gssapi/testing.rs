@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ottla_protocol::ids::Timestamp;
 use ottla_config::SystemProperties;
 use ottla_config::sasl::kerberos::KerberosConfig;
+use ottla_protocol::ids::Timestamp;
 
 use super::encryption::{EncryptionType, Key, Usage};
 use super::keytab::Keytab;
-use super::{krb5_conf, Acceptor, GssapiSaslServer, KerberosError, messages, wrap_token};
 use super::krb5_conf::{Krb5Conf, Line};
 use super::name::KerberosName;
 use super::short_namer::ShortNamer;
+use super::{Acceptor, GssapiSaslServer, KerberosError, krb5_conf, messages, wrap_token};
 
 pub const SERVICE: &str = "kafka/broker@HOME";
 /// The object id of Kerberos 5.
@@ -253,7 +253,7 @@ fn service_key(version: u8) -> [u8; 32] {
 
 /// A type that is not supported is encrypted like one that is.
 fn kind(number: u8) -> EncryptionType {
-    EncryptionType::of(number.into()).unwrap_or(EncryptionType::Aes128Sha1)
+    EncryptionType::from_number(number.into()).unwrap_or(EncryptionType::Aes128Sha1)
 }
 
 fn value(tag: u8, content: &[u8]) -> Vec<u8> {

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use hyper::{StatusCode, Uri};
+use ottla_config::Password;
 use rustls::ClientConfig;
 use serde_json::Value;
 use url::form_urlencoded;
-use ottla_config::Password;
 
 use crate::http_get;
 use crate::http_get::{Confidential, HttpError, Proxies};

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use hyper::http::uri::Scheme;
 use hyper::{StatusCode, Uri};
-use serde_json::Value;
+use ottla_config::{Password, StoreConfig, SystemProperties};
 use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_runtime::computation::spawn;
-use ottla_config::{Password, StoreConfig, SystemProperties};
+use serde_json::Value;
 
 use super::authorization::Authorization;
 use super::jwt::Jwt;

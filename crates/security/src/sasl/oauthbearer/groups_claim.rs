@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use ottla_config::sasl::claim_path::ClaimPath;
 use ottla_config::sasl::external_logins::{GROUPS_CLAIM, GROUPS_CLAIM_REQUIRED, GroupsClaimConfig};
+use serde_json::Value;
 
 use crate::Principal;
 use crate::principal::{ALL_DENIALS, DENIALS_ONLY};

@@ -4,8 +4,8 @@
 
 use std::collections::HashSet;
 
-use ottla_protocol::ids::Timestamp;
 use ottla_config::JwtConfig;
+use ottla_protocol::ids::Timestamp;
 
 use super::jwk_set::JwkSet;
 use super::jwt::{Fields, Jwt};

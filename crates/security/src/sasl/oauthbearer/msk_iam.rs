@@ -6,12 +6,12 @@ use std::time::Duration;
 use aws_lc_rs::{digest, hmac};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ottla_config::Password;
 use ottla_http::aws::access_keys::{AccessKeys, KeySource};
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_telemetry::version::VERSION;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use time::OffsetDateTime;
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_config::Password;
-use ottla_telemetry::version::VERSION;
 
 use super::token::{NoToken, Token};
 

@@ -12,16 +12,16 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use hyper::http::uri::Scheme;
 use hyper::{StatusCode, Uri};
-use rustls::ClientConfig;
-use rustls::crypto::aws_lc_rs;
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until, timeout};
 use ottla_config::input::read_file;
 use ottla_config::sasl::strimzi::{ProviderConfig, ProviderLogin, SignatureConfig};
 use ottla_config::{JwksConfig, JwksUrl, StoreConfig};
 use ottla_runtime::computation::spawn;
 use ottla_storage::lock::lock;
 use ottla_telemetry::problem::{Kind, Problem, Subject};
+use rustls::ClientConfig;
+use rustls::crypto::aws_lc_rs;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::authorization::Authorization;
 use super::jwk_set::JwkSet;
@@ -128,7 +128,7 @@ impl RefreshingJwks {
         Self::with_policy(listener, config, policy, proxies)
     }
 
-    pub(super) fn of_strimzi(
+    pub(super) fn for_strimzi(
         listener: &str,
         config: &SignatureConfig,
         provider: &ProviderConfig,
@@ -347,9 +347,7 @@ pub(super) fn client_config(
 }
 
 /// The header with which the broker logs in at the provider.
-pub(super) async fn authorization(
-    login: &ProviderLogin,
-) -> Result<Authorization, JwksError> {
+pub(super) async fn authorization(login: &ProviderLogin) -> Result<Authorization, JwksError> {
     Ok(match login {
         ProviderLogin::Secret { id, secret } => Authorization::basic(id, secret.reveal(), true),
         ProviderLogin::Token(token) => Authorization::bearer(token.reveal()),

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_runtime::computation::spawn;
 use ottla_config::{BrokerConfig, OAuthBearerConfig};
+use ottla_runtime::computation::spawn;
 use ottla_runtime::shutdown::Shutdown;
 use ottla_telemetry::problem::Problems;
 
@@ -104,7 +104,7 @@ impl SigningKeys {
     }
 
     /// The keys of a listener; `None` if it does not use signed tokens.
-    pub fn of_listener(&self, name: &str) -> Option<&Arc<RefreshingJwks>> {
+    pub fn for_listener(&self, name: &str) -> Option<&Arc<RefreshingJwks>> {
         self.jwks.get(name)
     }
 }

@@ -3,20 +3,20 @@
 
 use std::sync::Arc;
 
-use ottla_protocol::ids::Timestamp;
-use serde_json::Value;
-use tokio::time::Instant;
 use ottla_config::SaslMechanism;
 use ottla_config::sasl::external_logins::GroupsClaimConfig;
 use ottla_config::sasl::strimzi::{IntrospectionConfig, StrimziConfig, TokenEndpoint, Validation};
+use ottla_protocol::ids::Timestamp;
+use serde_json::Value;
+use tokio::time::Instant;
 
 use super::client_initial_response::ClientInitialResponse;
 use super::groups_claim::GroupsClaim;
 use super::jwt::Jwt;
 use super::{RefreshingJwks, TokenError};
-use crate::{Principal, http_get};
 use crate::http_get::Proxies;
 use crate::sasl::{Authenticated, AuthenticationError, LoginError};
+use crate::{Principal, http_get};
 use claims::ClaimRules;
 pub use error::StrimziError;
 use provider::Provider;
@@ -68,7 +68,7 @@ impl StrimziValidator {
         let check = match &config.validation {
             Validation::Signature(signature) => {
                 let keys =
-                    RefreshingJwks::of_strimzi(listener, signature, &config.provider, proxies);
+                    RefreshingJwks::for_strimzi(listener, signature, &config.provider, proxies);
                 Check::Signature {
                     keys: Arc::new(
                         keys.map_err(|error| format!("oauth.jwks.endpoint.uri: {error}"))?,

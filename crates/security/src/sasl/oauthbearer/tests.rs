@@ -1,12 +1,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_protocol::api as wire;
-use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
-use ottla_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
-use serde_json::json;
 use ottla_config::{BrokerConfig, SaslListener};
 use ottla_metadata::image::MetadataImage;
+use ottla_protocol::api as wire;
+use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
+use ottla_protocol::messages::{
+    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+};
+use serde_json::json;
 
 use super::testing::{Signer, jwk_set};
 use super::*;
@@ -47,7 +49,7 @@ impl Site {
     }
 
     fn authenticator<'a>(&'a self, previous: Option<&'a Session>) -> SaslServerAuthenticator<'a> {
-        let keys = self.keys.of_listener("SASL_PLAINTEXT").map(|keys| &**keys);
+        let keys = self.keys.for_listener("SASL_PLAINTEXT").map(|keys| &**keys);
         let mut authenticator = SaslServerAuthenticator::new(&self.listener, keys, previous);
         let mechanism = StrBytes::from_static_str("OAUTHBEARER");
         let handshake = SaslHandshakeRequest::default().with_mechanism(mechanism);

@@ -15,8 +15,8 @@ use super::client_credentials::ClientCredentials;
 use super::msk_iam::MskIam;
 pub use super::token::NoToken;
 use super::token::Token;
-use ottla_runtime::computation::spawn;
 use ottla_config::Password;
+use ottla_runtime::computation::spawn;
 use ottla_storage::lock::lock;
 use ottla_telemetry::problem::{Kind, Problem, Problems, Subject};
 

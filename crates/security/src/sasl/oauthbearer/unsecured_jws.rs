@@ -1,8 +1,8 @@
 //! Validates tokens without a signature (`OAuthBearerUnsecuredValidatorCallbackHandler`). They prove nothing, and serve
 //! to try out OAUTHBEARER without an identity provider.
 
-use ottla_protocol::ids::Timestamp;
 use ottla_config::UnsecuredConfig;
+use ottla_protocol::ids::Timestamp;
 
 use super::jwt::Jwt;
 use super::{TokenError, ValidToken};

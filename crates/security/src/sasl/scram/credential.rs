@@ -7,11 +7,11 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_protocol::schema::Secret;
-use uuid::Uuid;
 use ottla_config::{BrokerConfig, SaslMechanism};
 use ottla_metadata::image::ScramImage;
 use ottla_metadata::record::UserScramCredentialRecord;
+use ottla_protocol::schema::Secret;
+use uuid::Uuid;
 
 use super::hash::ScramHash;
 
@@ -84,7 +84,7 @@ pub fn parse(text: &str) -> Result<UserScramCredentialRecord, String> {
 }
 
 /// The credential of a user with this password, with a salt of its own.
-pub(super) fn of_password(
+pub(super) fn from_password(
     hash: ScramHash,
     name: &str,
     password: &str,
@@ -95,19 +95,24 @@ pub(super) fn of_password(
 }
 
 /// The credentials of the users that the configuration has for a new cluster.
-pub fn of_first_users(config: &BrokerConfig) -> Vec<UserScramCredentialRecord> {
+pub fn first_user_credentials(config: &BrokerConfig) -> Vec<UserScramCredentialRecord> {
     let users = config.first_scram_users().iter();
-    let users = users.map(|user| of_user(user.mechanism, &user.name, user.password.reveal()));
+    let users =
+        users.map(|user| user_credential(user.mechanism, &user.name, user.password.reveal()));
     users.collect()
 }
 
 /// The credential of a user for `mechanism`, which is one of SCRAM.
-pub fn of_user(mechanism: SaslMechanism, name: &str, password: &str) -> UserScramCredentialRecord {
+pub fn user_credential(
+    mechanism: SaslMechanism,
+    name: &str,
+    password: &str,
+) -> UserScramCredentialRecord {
     let hash = match mechanism {
         SaslMechanism::ScramSha256 => ScramHash::Sha256,
         _ => ScramHash::Sha512,
     };
-    of_password(hash, name, password)
+    from_password(hash, name, password)
 }
 
 /// The codes of the mechanisms, `ScramMechanism.type`.
@@ -135,7 +140,7 @@ pub fn with_new_password(
     let hashes = [ScramHash::Sha256, ScramHash::Sha512].into_iter();
     let hashes = hashes.filter(|hash| wanted.contains(&hash.code()));
     hashes
-        .map(|hash| of_password(hash, name, password))
+        .map(|hash| from_password(hash, name, password))
         .collect()
 }
 

@@ -49,12 +49,7 @@ impl ScramHash {
     }
 
     /// `Hi` of RFC 5802: the salted password.
-    pub(crate) fn salted_password(
-        self,
-        password: &[u8],
-        salt: &[u8],
-        iterations: i32,
-    ) -> Vec<u8> {
+    pub(crate) fn salted_password(self, password: &[u8], salt: &[u8], iterations: i32) -> Vec<u8> {
         let algorithm = match self {
             Self::Sha256 => PBKDF2_HMAC_SHA256,
             Self::Sha512 => PBKDF2_HMAC_SHA512,

@@ -1,9 +1,9 @@
 use std::time::Duration;
 
-use proptest::prelude::*;
 use ottla_config::BrokerConfig;
 use ottla_metadata::image::MetadataImage;
 use ottla_metadata::record::DelegationTokenRecord;
+use proptest::prelude::*;
 
 use super::*;
 

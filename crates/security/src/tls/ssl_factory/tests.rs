@@ -1,12 +1,12 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
-use rcgen::{CertificateParams, date_time_ymd};
-use ottla_runtime::clock::{Clock, ManualClock};
 use ottla_metadata::image::MetadataImage;
+use ottla_runtime::clock::{Clock, ManualClock};
 use ottla_telemetry::Collect;
 use ottla_telemetry::problem::{Problems, Purpose};
+use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+use rcgen::{CertificateParams, date_time_ymd};
 
 use super::super::SslContexts;
 use super::super::testing::{Made, NOW, ca, params, server, signed_by, write};
@@ -68,7 +68,7 @@ impl Node {
         let clock = Arc::new(ManualClock::new(NOW));
         let any_clock: Arc<dyn Clock> = clock.clone();
         let contexts = SslContexts::open(&config, &MetadataImage::default(), &any_clock).unwrap();
-        let client = ClientTls::of_listener(&config, &Overrides::new(), "INNER");
+        let client = ClientTls::for_listener(&config, &Overrides::new(), "INNER");
         let client = Arc::new(client.unwrap());
         let others = Arc::new(Others(Mutex::new(Ok(false)), Mutex::new(false)));
         contexts.add_client(Arc::clone(&client), Some(others.clone()));
@@ -107,7 +107,7 @@ impl Node {
 
     /// Whether INNER, its client, and APPS show `made`.
     fn shows(&self, made: &Made) -> [bool; 3] {
-        let served = |name| self.contexts.of_listener(name).unwrap().opened().1;
+        let served = |name| self.contexts.for_listener(name).unwrap().opened().1;
         let is_own = |stores: Stores| stores.shown().all(|it| it.encoded[0] == made.der());
         let of_client = self.client.config().client_auth_cert_resolver.clone();
         let of_client = of_client.resolve(&[], &[]).unwrap().cert[0] == made.der();

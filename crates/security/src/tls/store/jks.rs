@@ -40,7 +40,9 @@ pub(super) fn load(bytes: &[u8], password: Option<&str>) -> Result<KeyStore, Key
                 })?;
             }
             2 => store.trusted.push(input.certificate(version)?),
-            3 if Format::of(bytes) == Some(Format::Jceks) => return Err(KeyStoreError::SecretKeys),
+            3 if Format::detect(bytes) == Some(Format::Jceks) => {
+                return Err(KeyStoreError::SecretKeys);
+            }
             _ => return Err(Damaged),
         }
     }

@@ -16,7 +16,7 @@ pub(super) enum Format {
 
 impl Format {
     /// The format by the first bytes.
-    pub(super) fn of(bytes: &[u8]) -> Option<Self> {
+    pub(super) fn detect(bytes: &[u8]) -> Option<Self> {
         match bytes {
             [0xfe, 0xed, 0xfe, 0xed, ..] => Some(Self::Jks),
             [0xce, 0xce, 0xce, 0xce, ..] => Some(Self::Jceks),

@@ -33,7 +33,7 @@ pub(super) enum Relation {
 
 impl GeneralName {
     /// An alternative name; `None` if Java cannot read it.
-    pub(super) fn of_subject(name: &Parsed<'_>) -> Option<Self> {
+    pub(super) fn from_subject(name: &Parsed<'_>) -> Option<Self> {
         Some(match name {
             Parsed::RFC822Name(text) => Self::email(text)?,
             Parsed::DNSName(text) => Self::Dns(text.to_ascii_lowercase()),
@@ -61,16 +61,16 @@ impl GeneralName {
     }
 
     /// The name in a constraint; `None` if Java cannot read it.
-    pub(super) fn of_constraint(name: &Parsed<'_>) -> Option<Self> {
+    pub(super) fn from_constraint(name: &Parsed<'_>) -> Option<Self> {
         match name {
             Parsed::URI(host) => is_domain(host.strip_prefix('.').unwrap_or(host))
                 .then(|| Self::Uri(Some(host.to_ascii_lowercase()))),
-            other => Self::of_subject(other),
+            other => Self::from_subject(other),
         }
     }
 
     /// The address or the DNS name that a CN is, if it is one.
-    pub(super) fn of_common_name(text: &str) -> Option<Self> {
+    pub(super) fn from_common_name(text: &str) -> Option<Self> {
         // Java takes a number for an address, and then cannot read it.
         if !text.contains('.') && short_ipv4(text).is_some() {
             return None;

@@ -13,10 +13,7 @@ use super::refusal::{Reason, printable};
 use super::x509::X509;
 
 /// Check that `certificate` is for `host`.
-pub(in crate::tls) fn check(
-    certificate: &X509,
-    host: &ServerName<'_>,
-) -> Result<(), Reason> {
+pub(in crate::tls) fn check(certificate: &X509, host: &ServerName<'_>) -> Result<(), Reason> {
     let (mut patterns, mut addresses) = (Vec::new(), Vec::new());
     for name in certificate.extensions.alternative_names.iter().flatten() {
         match name {

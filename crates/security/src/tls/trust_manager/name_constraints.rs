@@ -35,7 +35,9 @@ impl NameConstraints {
             for subtree in elements(tag, list)? {
                 let parts = elements(SEQUENCE, subtree)?;
                 let (base, distances) = parts.split_first()?;
-                names.push(GeneralName::of_constraint(&Parsed::from_der(base).ok()?.1)?);
+                names.push(GeneralName::from_constraint(
+                    &Parsed::from_der(base).ok()?.1,
+                )?);
                 constraints.has_distance |= distances.iter().any(|it| *it != MINIMUM_OF_ZERO);
             }
         }

@@ -86,7 +86,7 @@ fn names(certificate: &X509) -> Vec<GeneralName> {
                 .filter_map(|it| GeneralName::email(it)),
         ),
     }
-    let common = (certificate.common_name.as_deref()).and_then(GeneralName::of_common_name);
+    let common = (certificate.common_name.as_deref()).and_then(GeneralName::from_common_name);
     let common = common.filter(|common| !names.iter().any(|name| name.is_of_kind(common)));
     names.extend(common);
     names

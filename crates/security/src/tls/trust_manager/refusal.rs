@@ -132,7 +132,7 @@ pub struct Refusal {
 
 impl Refusal {
     /// The refusal that has ended a handshake with `error`, if it was one.
-    pub fn of(error: &io::Error) -> Option<Self> {
+    pub fn from_error(error: &io::Error) -> Option<Self> {
         let rustls::Error::InvalidCertificate(error) = error.get_ref()?.downcast_ref()? else {
             return None;
         };

@@ -132,7 +132,7 @@ fn a_refusal_names_its_cause() {
         let refusal = as_client(&[&root], &[&own]).unwrap_err();
         assert!(refusal.to_string().contains(cause), "{cause}: {refusal}");
         let error = std::io::Error::other(rustls::Error::from(refusal.clone()));
-        assert_eq!(Refusal::of(&error), Some(refusal));
+        assert_eq!(Refusal::from_error(&error), Some(refusal));
         assert_eq!(as_client(&[&own], &[&own]), Ok(()), "it is trusted itself");
     }
     let old = authority("old\nCA", |it| it.not_after = date_time_ymd(2021, 1, 1));
@@ -338,7 +338,7 @@ fn both_sides_prove_that_they_own_certificates_of_version_1() {
     for version in [&TLS12, &TLS13] {
         let shake = |client, server| {
             let shaken = handshake(version, &root, (&alice, client), (&broker, server));
-            shaken.map_err(|error| Refusal::of(&std::io::Error::other(error)))
+            shaken.map_err(|error| Refusal::from_error(&std::io::Error::other(error)))
         };
         assert_eq!(shake(&alice, &broker), Ok(()));
         assert_eq!(shake(&broker, &broker), Err(Some(Reason::NotOwner.into())));

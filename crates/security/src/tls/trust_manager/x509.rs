@@ -4,7 +4,9 @@ use std::collections::HashSet;
 
 use ottla_protocol::ids::Timestamp;
 use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::{ExtendedKeyUsage, GeneralName as Parsed, KeyUsage, NSCertType, ParsedExtension, X509Extension};
+use x509_parser::extensions::{
+    ExtendedKeyUsage, GeneralName as Parsed, KeyUsage, NSCertType, ParsedExtension, X509Extension,
+};
 use x509_parser::prelude::FromDer;
 use x509_parser::time::ASN1Time;
 use x509_parser::x509::X509Version;
@@ -257,7 +259,7 @@ impl Extensions {
                 self.authority_serial = authority.authority_cert_serial.map(<[u8]>::to_vec);
             }
             ParsedExtension::SubjectAlternativeName(names) => {
-                let names = names.general_names.iter().map(GeneralName::of_subject);
+                let names = names.general_names.iter().map(GeneralName::from_subject);
                 let names = names.collect::<Option<Vec<_>>>()?;
                 self.has_critical_names = extension.critical && !names.is_empty();
                 self.alternative_names = Some(names);
@@ -273,7 +275,7 @@ impl Extensions {
 fn java_may_read(names: &X509Extension<'_>) -> bool {
     match names.parsed_extension() {
         ParsedExtension::SubjectAlternativeName(all) => all.general_names.iter().any(|name| {
-            matches!(name, Parsed::DirectoryName(_)) && GeneralName::of_subject(name).is_none()
+            matches!(name, Parsed::DirectoryName(_)) && GeneralName::from_subject(name).is_none()
         }),
         _ => names.value.starts_with(&[SEQUENCE]),
     }

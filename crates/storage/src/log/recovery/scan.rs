@@ -421,7 +421,7 @@ impl Indexer {
 
     /// Note the timestamp of a batch, and return the largest so far.
     fn observe(&mut self, segment: &Segment, batch: &FoundBatch) -> io::Result<TimestampOffset> {
-        let seen = TimestampOffset::of(&batch.header);
+        let seen = TimestampOffset::from_header(&batch.header);
         segment.observe_timestamp(seen)?;
         let max = self.max.map_or(seen, |max| max.or_later(seen));
         Ok(*self.max.insert(max))

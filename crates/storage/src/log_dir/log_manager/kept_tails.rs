@@ -34,6 +34,9 @@ impl LogManager {
     pub fn kept_tail(&self, log: &PartitionLog) -> io::Result<Option<TailKind>> {
         let dir = self.dirs[log.dir_index()].path_of(log.topic_partition());
         let entries = self.fs.list(&dir)?;
-        Ok(entries.iter().filter_map(|it| TailKind::of(&it.name)).max())
+        Ok(entries
+            .iter()
+            .filter_map(|it| TailKind::from_name(&it.name))
+            .max())
     }
 }

@@ -47,7 +47,7 @@ struct Deletions {
 }
 
 impl Deletions {
-    fn of(self, span: Span) -> Deleted {
+    fn deleted_in(self, span: Span) -> Deleted {
         // A truncated tail may lie beyond the end of its log.
         let is_emptied = self.start > Offset(0) && self.start >= self.end;
         if span.end.is_some_and(|end| end <= self.start) {
@@ -104,7 +104,7 @@ impl PartitionLog {
             is_compacted: self.lock().config().compact,
         };
         for path in files {
-            let deleted = deletions.of(span_of(&*fs, &path, deletions.start)?);
+            let deleted = deletions.deleted_in(span_of(&*fs, &path, deletions.start)?);
             erase(&*fs, &path, deleted, now)?;
         }
         Ok(())
@@ -195,7 +195,11 @@ mod tests {
                 first: Offset(10),
                 end: last.map(Offset),
             };
-            assert_eq!(deletions.of(span), expected, "{start}..{end}, {last:?}");
+            assert_eq!(
+                deletions.deleted_in(span),
+                expected,
+                "{start}..{end}, {last:?}"
+            );
         }
     }
 }

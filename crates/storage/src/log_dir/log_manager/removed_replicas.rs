@@ -101,7 +101,10 @@ impl LogManager {
     /// Read what a stray has. This reads the batch headers of its last segment.
     pub fn stray_records(&self, stray: &Path) -> io::Result<StrayRecords> {
         let entries = self.fs.list(stray)?;
-        let truncated = entries.iter().filter_map(|it| TailKind::of(&it.name)).max();
+        let truncated = entries
+            .iter()
+            .filter_map(|it| TailKind::from_name(&it.name))
+            .max();
         let mut segments = Vec::new();
         for entry in &entries {
             if let Some(base) = entry.name.strip_suffix(LOG_SUFFIX).and_then(parse_offset) {

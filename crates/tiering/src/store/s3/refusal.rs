@@ -20,7 +20,7 @@ pub(super) struct Refusal {
 
 impl Refusal {
     /// The refusal that has caused an error of the library.
-    pub(super) fn of(error: &object_store::Error) -> Option<&Self> {
+    pub(super) fn from_error(error: &object_store::Error) -> Option<&Self> {
         let first: &(dyn Error + 'static) = error;
         let mut causes = std::iter::successors(Some(first), |error| (*error).source());
         causes.find_map(|cause| cause.downcast_ref())

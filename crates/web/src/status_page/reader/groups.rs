@@ -4,13 +4,15 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use ottla_protocol::declared::ottla_status::{GroupStatus, MemberStatus, OffsetStatus, OttlaStatusRequest, ShardStatus};
-use ottla_protocol::ids::Offset;
-use ottla_runtime::computation::spawn;
 use ottla_coordinator::group::lag::{GroupLags, sample_shard};
 use ottla_coordinator::group::sample::GroupView;
-use ottla_diagnosis::group_summary::{to_i64, summary};
 use ottla_diagnosis::group_members::members;
+use ottla_diagnosis::group_summary::{summary, to_i64};
+use ottla_protocol::declared::ottla_status::{
+    GroupStatus, MemberStatus, OffsetStatus, OttlaStatusRequest, ShardStatus,
+};
+use ottla_protocol::ids::Offset;
+use ottla_runtime::computation::spawn;
 
 use super::{ByteBudget, Reader, widen};
 use crate::status_page::table::ROWS;
@@ -58,7 +60,11 @@ impl Reader<'_> {
                     continue;
                 }
                 let known = view.offsets.iter().map(|(topic, index, at)| {
-                    Some(lags.of(&view.id, topic, *index, *at)?.lag.records)
+                    Some(
+                        lags.partition_lag(&view.id, topic, *index, *at)?
+                            .lag
+                            .records,
+                    )
                 });
                 let mut group = summary(&view, known);
                 if is_detailed {
@@ -87,7 +93,8 @@ impl Reader<'_> {
     fn add_behind(&self, view: &GroupView, lags: &mut GroupLags<'_>, group: &mut GroupStatus) {
         let now = self.broker.now();
         let offsets = view.offsets.iter();
-        let lags = offsets.filter_map(|(topic, index, at)| lags.of(&view.id, topic, *index, *at));
+        let lags = offsets
+            .filter_map(|(topic, index, at)| lags.partition_lag(&view.id, topic, *index, *at));
         for behind in lags.filter(|known| known.lag.records > 0) {
             match behind.age_ms(now) {
                 Some(ms) => group.behind_ms = group.behind_ms.max(ms),
@@ -131,7 +138,7 @@ impl Reader<'_> {
             if !budget.take(topic.len() + owner.map_or(0, str::len)) {
                 break;
             }
-            let known = lags.of(
+            let known = lags.partition_lag(
                 &view.id,
                 &topic,
                 partition,
@@ -162,5 +169,3 @@ impl Reader<'_> {
         group.members = shown.collect();
     }
 }
-
-

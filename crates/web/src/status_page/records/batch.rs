@@ -21,10 +21,10 @@ pub(super) struct Decoded {
 }
 
 /// Gets offset, timestamp and content of a record.
-pub(super) type Visitor<'a> = &'a mut dyn FnMut(i64, i64, &Record<'_>);
+pub(super) type ConsoleUser<'a> = &'a mut dyn FnMut(i64, i64, &Record<'_>);
 
 /// Pass the records to `each`, by ascending offsets. `bytes` is the whole batch, unless it is too large.
-pub(super) fn decode(header: &BatchHeader, bytes: &[u8], each: Visitor<'_>) -> Decoded {
+pub(super) fn decode(header: &BatchHeader, bytes: &[u8], each: ConsoleUser<'_>) -> Decoded {
     let mut decoded = Decoded {
         first: header.base_offset().0,
         next: header.base_offset().0,
@@ -60,7 +60,7 @@ impl Decoded {
         &mut self,
         header: &BatchHeader,
         bytes: &[u8],
-        each: Visitor<'_>,
+        each: ConsoleUser<'_>,
     ) -> Result<(), RecordError> {
         let batch = ValidBatch::from_stored(*header, &bytes.to_vec().into())?;
         let (header, body) = (batch.header(), batch.body());

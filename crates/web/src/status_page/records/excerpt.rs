@@ -4,11 +4,11 @@
 use std::borrow::Cow;
 
 use maud::{Html, html};
-use ottla_protocol::record::Record;
-use ottla_schema::wire::SchemaId;
 use ottla_client::filter::{Filter, deserialized};
 use ottla_client::json_escapes::{escapes, has_escapes, readable};
 use ottla_client::schema_decoder::{Decoded, Side};
+use ottla_protocol::record::Record;
+use ottla_schema::wire::SchemaId;
 
 use super::batch;
 use crate::status_page::indent::indent;
@@ -79,7 +79,7 @@ pub(super) struct Excerpt {
 
 impl Contents {
     /// The beginning of each part, or what is around the text of `filter`.
-    pub(super) fn of(
+    pub(super) fn from_record(
         stored: &Record<'_>,
         decoded: &Decoded,
         filter: &Filter,
@@ -98,7 +98,7 @@ impl Contents {
         let limits = if is_whole { WHOLE } else { PREVIEW };
         let mut left = WHOLE.value;
         let mut label = |bytes: &[u8]| {
-            let excerpt = Excerpt::of(bytes, limits.label.min(left), filter);
+            let excerpt = Excerpt::from_bytes(bytes, limits.label.min(left), filter);
             left -= excerpt.bytes.len();
             excerpt
         };
@@ -107,8 +107,10 @@ impl Contents {
             headers.push((label(key), value.map(&mut label)));
         }
         Self {
-            key: record.key.map(|key| Excerpt::of(key, limits.label, filter)),
-            value: (record.value).map(|value| Excerpt::of(value, limits.value, filter)),
+            key: record
+                .key
+                .map(|key| Excerpt::from_bytes(key, limits.label, filter)),
+            value: (record.value).map(|value| Excerpt::from_bytes(value, limits.value, filter)),
             more_headers: record.headers.len() - headers.len(),
             headers,
             size: batch::size(stored),
@@ -128,7 +130,7 @@ impl Contents {
 }
 
 impl Excerpt {
-    fn of(bytes: &[u8], max_bytes: usize, filter: &Filter) -> Self {
+    fn from_bytes(bytes: &[u8], max_bytes: usize, filter: &Filter) -> Self {
         let found = (bytes.len() > max_bytes)
             .then(|| filter.find(bytes))
             .flatten();
@@ -295,7 +297,7 @@ mod tests {
 
     fn block(bytes: &[u8], max_bytes: usize, text: &str) -> String {
         let filter = Filter::new("", text).unwrap();
-        let (html, _) = Excerpt::of(bytes, max_bytes, &filter).block(&filter, 100);
+        let (html, _) = Excerpt::from_bytes(bytes, max_bytes, &filter).block(&filter, 100);
         html.into_string().replace("&quot;", "\"")
     }
 
@@ -324,7 +326,7 @@ mod tests {
     #[test]
     fn a_binary_key_is_also_shown_as_a_number() {
         let filter = Filter::default();
-        let html = Excerpt::of(&42_i64.to_be_bytes(), 100, &filter).inline(&filter);
+        let html = Excerpt::from_bytes(&42_i64.to_be_bytes(), 100, &filter).inline(&filter);
         assert!(html.into_string().contains("2a <i>as long</i> 42"));
     }
 
@@ -350,7 +352,7 @@ mod tests {
             text in "[<aä:]{0,2}|0xc3",
         ) {
             let filter = Filter::new("", &text).unwrap();
-            let excerpt = Excerpt::of(value.as_bytes(), max_bytes, &filter);
+            let excerpt = Excerpt::from_bytes(value.as_bytes(), max_bytes, &filter);
             let mut shown = html! { (excerpt.block(&filter, 3).0) (excerpt.inline(&filter)) }.into_string();
             for tag in ["pre", "pre class=\"hex\"", "p class=\"note\"", "p", "mark", "bdi", "i"] {
                 shown = shown.replace(&format!("<{tag}>"), "").replace(&format!("</{tag}>"), "");

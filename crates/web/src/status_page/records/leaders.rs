@@ -4,13 +4,13 @@
 use std::collections::HashMap;
 use std::io;
 
+use ottla_client::{OffsetSpec, topic_name};
 use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest, ListOffsetsResponse};
-use ottla_storage::ReadError;
-use ottla_client::{OffsetSpec, topic_name};
 use ottla_runtime::computation::in_order::InOrder;
+use ottla_storage::ReadError;
 
 use super::scan::Fetched;
 use crate::status_page::peers::{Absence, Peers};

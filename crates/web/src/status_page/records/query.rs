@@ -14,9 +14,9 @@ use std::ops::Range;
 use ottla_client::place::Place;
 
 use super::scan::Direction;
+use crate::listener::html::{Link, link};
 use crate::status_page::units::without_grouping;
 use crate::status_page::url::parameter;
-use crate::listener::html::{Link, link};
 
 /// Maximum number of partitions that are read together. Their offsets have to fit into a link.
 pub(super) const MAX_PARTITIONS: usize = 500;
@@ -36,7 +36,7 @@ pub(crate) struct Query {
 }
 
 impl Query {
-    pub(crate) fn of(query: &str) -> Self {
+    pub(crate) fn from_query_string(query: &str) -> Self {
         let text = |name| parameter(query, name).unwrap_or_default();
         let trimmed = |name| text(name).trim().to_owned();
         let (partition, offset) = (trimmed("partition"), trimmed("offset"));
@@ -130,10 +130,7 @@ impl Query {
     }
 
     /// The options with which `ottla consume` does the same search in a topic with `count` partitions.
-    pub(crate) fn options(
-        &self,
-        count: usize,
-    ) -> Result<[(&'static str, String); 4], String> {
+    pub(crate) fn options(&self, count: usize) -> Result<[(&'static str, String); 4], String> {
         let partitions = self
             .partitions(count)?
             .filter(|_| !self.partition.is_empty());
@@ -167,9 +164,9 @@ mod tests {
 
     #[test]
     fn a_link_asks_for_the_same() {
-        let query = Query::of("partition=0-1&from=1,234&key=+a%26%22&text=%3Cb%3E");
+        let query = Query::from_query_string("partition=0-1&from=1,234&key=+a%26%22&text=%3Cb%3E");
         assert_eq!(query.place(), Ok(Place::Offset(Offset(1234))));
-        let next = Query::of(&query.url(Direction::Newer, &[7, 0]).as_str()[1..]);
+        let next = Query::from_query_string(&query.url(Direction::Newer, &[7, 0]).as_str()[1..]);
         assert_eq!((next.key.as_str(), next.text.as_str()), (" a&\"", "<b>"));
         assert_eq!(next.partitions(5), Ok(0..2));
         assert_eq!(next.page, Some((Direction::Newer, vec![7, 0])));
@@ -177,16 +174,22 @@ mod tests {
 
     #[test]
     fn partitions_are_limited() {
-        assert_eq!(Query::of("").partitions(2000), Ok(0..500));
-        assert_eq!(Query::of("partition=1999").partitions(2000), Ok(1999..2000));
+        assert_eq!(Query::from_query_string("").partitions(2000), Ok(0..500));
+        assert_eq!(
+            Query::from_query_string("partition=1999").partitions(2000),
+            Ok(1999..2000)
+        );
         for bad in [
             "partition=2000",
             "partition=-1",
             "partition=0-500",
             "offset=1",
         ] {
-            assert!(Query::of(bad).partitions(2000).is_err(), "{bad}");
+            assert!(
+                Query::from_query_string(bad).partitions(2000).is_err(),
+                "{bad}"
+            );
         }
-        assert!(Query::of("from=1,5").place().is_err());
+        assert!(Query::from_query_string("from=1,5").place().is_err());
     }
 }

@@ -10,14 +10,14 @@ use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
+use ottla_client::filter::Filter;
+use ottla_client::schema_decoder::{Decoded, Side, is_of_record};
 use ottla_protocol::ids::{Offset, ProducerId};
 use ottla_protocol::record::batch::HEADER_LEN;
 use ottla_protocol::record::{BatchHeader, Record};
 use ottla_storage::ReadError;
 use ottla_storage::fs::read_up_to;
 use ottla_storage::read::{AbortedTransaction, LogReader, LogSlice};
-use ottla_client::filter::Filter;
-use ottla_client::schema_decoder::{Decoded, Side, is_of_record};
 
 use super::batch;
 use super::batch::MAX_BATCH;
@@ -451,7 +451,8 @@ impl<'a> Cursor<'a> {
                 if is_full {
                     taken.pop_front();
                 }
-                let contents = Contents::of(record, &decoded, search.filter, search.is_whole);
+                let contents =
+                    Contents::from_record(record, &decoded, search.filter, search.is_whole);
                 taken.push_back(entry(offset, timestamp, Ok(contents)));
             };
             let decoded = batch::decode(header, bytes, &mut each);

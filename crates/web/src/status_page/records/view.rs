@@ -1,17 +1,17 @@
 //! The HTML of the pages of records: the form, a list with a row for each record, and one record in full.
 
 use maud::{Html, html};
-use time::UtcDateTime;
 use ottla_client::filter::Filter;
 use ottla_client::schema_decoder::Side;
+use time::UtcDateTime;
 
 use super::excerpt::{Contents, NamedSchema};
 use super::query::{MAX_PARTITIONS, Query};
 use super::scan::{Direction, Entry, MAX_TIME, MAX_WORK};
-use crate::status_page::{action_links, layout};
+use crate::listener::html::{Link, link};
 use crate::status_page::layout::{records_url, schema_url, topic_link};
 use crate::status_page::units::{bytes, counted, signed};
-use crate::listener::html::{Link, link};
+use crate::status_page::{action_links, layout};
 
 /// Lines of a value in a list without a filter. With one, the text that was found must not be cut off.
 const LINES: usize = 40;
@@ -82,7 +82,7 @@ impl View<'_> {
             @if is_list { "Records" } @else { a href=(records_url(self.topic)) { "Records" } }
         };
         let actions = html! {
-            @if self.has_actions && is_list { (action_links::of_records(self.topic, |url| self.query.search(url))) }
+            @if self.has_actions && is_list { (action_links::for_records(self.topic, |url| self.query.search(url))) }
         };
         layout::heading(title, &actions)
     }
@@ -242,7 +242,7 @@ impl View<'_> {
                     " " span.tag title="Consumers with read_committed do not see it yet" { "uncommitted" }
                 }
                 @for schema in &contents.schemas { " " (named_schema(schema, self.topic)) }
-                @if self.has_actions { " " (action_links::of_record(self.topic, entry.partition, entry.offset)) }
+                @if self.has_actions { " " (action_links::for_record(self.topic, entry.partition, entry.offset)) }
             }
             (labels(contents, filter))
             (value)

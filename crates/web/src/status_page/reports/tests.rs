@@ -89,7 +89,7 @@ fn a_partition_that_two_brokers_report_counts_once() {
         (2, Ok(report(&[0, 1, 2, 7], 20))),
         (3, Ok(report(&[], 300))),
     ]);
-    assert_eq!(reports.topics(&topics)[0].size(), Figure::of(41));
+    assert_eq!(reports.topics(&topics)[0].size(), Figure::from_number(41));
     let groups = reports.take_groups(&topics[0].partitions).known;
     assert!(groups.iter().map(|group| group.lag).eq([20, 1, 20]));
 }

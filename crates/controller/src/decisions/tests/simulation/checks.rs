@@ -19,7 +19,7 @@ fn are_without(replicas: &[BrokerId], excluded: &[BrokerId], expected: &[BrokerI
 }
 
 impl View {
-    fn of(image: MetadataImage) -> Self {
+    fn from_image(image: MetadataImage) -> Self {
         let partition = image
             .topics
             .partition(TOPIC, PartitionIndex(0))
@@ -48,7 +48,8 @@ impl View {
 impl Simulation {
     /// Take over records that the controller under test has not written.
     pub(super) fn accept_decisions(&mut self) {
-        self.views.extend(self.world.images.drain(..).map(View::of));
+        self.views
+            .extend(self.world.images.drain(..).map(View::from_image));
     }
 
     pub(super) fn check_decisions(&mut self) -> Outcome {
@@ -57,7 +58,7 @@ impl Simulation {
         }
         self.may_elect = true;
         for image in std::mem::take(&mut self.world.images) {
-            let after = View::of(image);
+            let after = View::from_image(image);
             check_lists(&self.latest().partition, &after.partition)?;
             check_evidence(self.latest(), &after)?;
             self.check_unclean_election(&after)?;

@@ -1,12 +1,19 @@
 //! What an operator does, by the requests that the real tools send.
 
-use ottla_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
-use ottla_protocol::messages::{AlterPartitionReassignmentsRequest, IncrementalAlterConfigsRequest, TopicName, UnregisterBrokerRequest, UpdateFeaturesRequest};
 use ottla_metadata::format::ELR_FEATURE;
 use ottla_metadata::image::ConfigResourceType;
 use ottla_metadata::record::{ClearElrRecord, PartitionChangeRecord};
+use ottla_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use ottla_protocol::messages::update_features_request::FeatureUpdateKey;
+use ottla_protocol::messages::{
+    AlterPartitionReassignmentsRequest, IncrementalAlterConfigsRequest, TopicName,
+    UnregisterBrokerRequest, UpdateFeaturesRequest,
+};
 
 use super::*;
 use crate::voter::quorum_recovery::revert_uncommitted;

@@ -12,7 +12,9 @@ use super::leaders::Verification;
 use super::network::Event;
 use super::{CALM_MS, Fault, Simulation};
 use crate::transaction::markers::{Marker, is_fenced};
-use crate::transaction::message::{Markers, Producer, Task, TransactionRequest, TransactionResponse};
+use crate::transaction::message::{
+    Markers, Producer, Task, TransactionRequest, TransactionResponse,
+};
 use crate::transaction::verification::AddPartition;
 
 /// Time after which a marker is sent again.
@@ -244,7 +246,7 @@ impl Simulation {
         self.coordinator.tasks.insert(task, running);
         for partition in indexes(&markers.partitions) {
             self.send_marker(MarkerAttempt {
-                marker: Marker::of(markers, self.coordinator.epoch),
+                marker: Marker::from_markers(markers, self.coordinator.epoch),
                 partition,
                 ending: ending.clone(),
                 task,

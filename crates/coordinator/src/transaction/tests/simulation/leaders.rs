@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_metadata::response_budget::ResponseBudget;
+use ottla_partition::role::{Assignment, Role};
 use ottla_protocol::ResponseError as Error;
 use ottla_protocol::ids::{LeaderEpoch, Sequence};
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use ottla_protocol::messages::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
+use ottla_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
 use ottla_protocol::messages::{GroupId, TopicName, TxnOffsetCommitRequest};
-use ottla_partition::role::{Assignment, Role};
-use ottla_metadata::response_budget::ResponseBudget;
 
 use super::super::world::{TOPIC, World, batch};
 use super::clients::{Call, Request, Response, Write};
@@ -19,7 +21,9 @@ use crate::group::message::{GroupRequest, GroupResponse};
 use crate::runtime::testing::Groups;
 use crate::shard::TransactionalProducer;
 use crate::transaction::message::Producer;
-use crate::transaction::verification::{AddPartition, TransactionGuard, append_refusal, offset_commit_error, produce_error};
+use crate::transaction::verification::{
+    AddPartition, TransactionGuard, append_refusal, offset_commit_error, produce_error,
+};
 
 const GROUP: &str = "g";
 /// Time after which a leader gives up asking the coordinator.

@@ -5,15 +5,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ottla_metadata::cache::MetadataCache;
+use ottla_partition::Partition;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::testing::seeds;
-use ottla_storage::fs::{Fs, OpenMode, read_up_to, write_all_at};
-use ottla_metadata::cache::MetadataCache;
-use ottla_partition::Partition;
 use ottla_runtime::shutdown::Shutdown;
+use ottla_storage::fs::{Fs, OpenMode, read_up_to, write_all_at};
 use ottla_telemetry::events::EventLog;
 
 use super::{BROKERS, Simulation};

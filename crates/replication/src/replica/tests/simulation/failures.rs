@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ottla_protocol::ids::BrokerId;
-use ottla_storage::fs::crash::CrashFs;
 use ottla_runtime::clock::Clock;
+use ottla_storage::fs::crash::CrashFs;
 
 use super::{BROKERS, Broker, Message, SESSION, Simulation};
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use ottla_protocol::declared::ottla_presence::{RESTARTED, UNSYNCED};
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_protocol::testing::seeds;
-use ottla_storage::fs::crash::CrashFs;
 use ottla_runtime::clock::Clock;
+use ottla_storage::fs::crash::CrashFs;
 
 use super::{BROKERS, Fault, Simulation};
 use crate::replica::tests::metadata::{Metadata, SESSION};

@@ -4,14 +4,14 @@ use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{BrokerId, Offset, ProducerEpoch, ProducerId};
-use ottla_protocol::record::EndTxnMarker;
-use ottla_storage::{AppendOrigin, Fs};
-use ottla_runtime::clock::Clock;
 use ottla_config::topic_name::OFFSETS_TOPIC;
 use ottla_partition::Partition;
 use ottla_partition::testing::batch;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{BrokerId, Offset, ProducerEpoch, ProducerId};
+use ottla_protocol::record::EndTxnMarker;
+use ottla_runtime::clock::Clock;
+use ottla_storage::{AppendOrigin, Fs};
 
 use super::{BROKERS, Message, Simulation};
 use crate::replica::tests::checker::content;

@@ -1,9 +1,9 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use ottla_config::{JwksConfig, JwksUrl, StoreConfig};
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use ottla_config::{JwksConfig, JwksUrl, StoreConfig};
 
 use super::*;
 use crate::sasl::oauthbearer::testing::{Signer, jwk_set, unsigned};

@@ -3,8 +3,8 @@
 //! Strimzi takes it from Jayway's JSONPath, which is no standard, so no crate has it. What is not implemented here and in
 //! `comparison.rs` is refused at the start.
 
-use serde_json::Value;
 use ottla_config::sasl::claim_path::{ClaimPath, quoted};
+use serde_json::Value;
 
 use super::comparison;
 use super::comparison::{Comparison, NoList};

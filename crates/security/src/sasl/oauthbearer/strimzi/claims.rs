@@ -1,9 +1,9 @@
 //! Strimzi's checks of the claims in a token, or in the answer to an introspection. No I/O.
 
-use ottla_protocol::ids::Timestamp;
-use serde_json::Value;
 use ottla_config::sasl::claim_path::ClaimPath;
 use ottla_config::sasl::strimzi::{NameClaim, StrimziConfig, Validation};
+use ottla_protocol::ids::Timestamp;
+use serde_json::Value;
 
 use super::StrimziError;
 use super::claim_filter::ClaimFilter;
@@ -48,7 +48,7 @@ impl ClaimRules {
             let path = if name.is_path {
                 ClaimPath::parse(&name.claim)
             } else {
-                Some(ClaimPath::of_name(&name.claim))
+                Some(ClaimPath::from_name(&name.claim))
             };
             let invalid = || format!("{} must name one claim, as in ['a'].['b']", name.option);
             Ok((path.ok_or_else(invalid)?, name.clone()))

@@ -5,16 +5,16 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use hyper::{StatusCode, Uri};
+use ottla_config::Password;
+use ottla_config::input::read_file;
+use ottla_config::sasl::strimzi::{ProviderConfig, ProviderLogin, TokenEndpoint};
+use ottla_runtime::clock::{Clock, SystemClock};
+use ottla_storage::lock::lock;
+use ottla_telemetry::log::Repeats;
 use rustls::ClientConfig;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
-use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_config::Password;
-use ottla_config::input::read_file;
-use ottla_config::sasl::strimzi::{ProviderConfig, ProviderLogin, TokenEndpoint};
-use ottla_storage::lock::lock;
-use ottla_telemetry::log::Repeats;
 
 use super::StrimziError;
 use super::retries::Retries;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use ottla_partition::Partition;
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::testing::seeds;
 use ottla_runtime::clock::Clock;
-use ottla_partition::Partition;
 
 use super::{BROKERS, ONE, Simulation, THREE, TWO};
 use crate::replica::tests::checker::content;
