@@ -18,7 +18,7 @@ mod dry_run;
 mod ephemeral;
 mod format;
 mod local_cluster;
-pub mod log_dump;
+mod log_dump;
 mod quorum;
 mod serve;
 

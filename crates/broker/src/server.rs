@@ -351,7 +351,7 @@ impl RunningBroker {
     }
 
     /// The URL of the schema registry, if this broker has one.
-    pub fn schema_registry_url(&self) -> Option<&str> {
+    pub(crate) fn schema_registry_url(&self) -> Option<&str> {
         self.registry_url.as_deref()
     }
 
@@ -361,7 +361,7 @@ impl RunningBroker {
     }
 
     /// Whether the data directories were formatted by this start.
-    pub fn is_new(&self) -> bool {
+    pub(crate) fn is_new(&self) -> bool {
         self.is_new
     }
 

@@ -68,7 +68,7 @@ mod retention_change;
 mod schema;
 mod shim;
 mod signals;
-pub mod surroundings;
+mod surroundings;
 mod table;
 mod timestamp_unit;
 mod topic;

@@ -100,7 +100,7 @@ pub async fn validate(
     send_changes(connection, kind, resources, true).await
 }
 
-pub async fn send_changes(
+pub(crate) async fn send_changes(
     connection: &Connection,
     kind: i8,
     resources: &[(String, Vec<Change>)],

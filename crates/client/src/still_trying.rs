@@ -77,7 +77,7 @@ pub fn has_reported() -> bool {
 }
 
 /// Notes that the user has been given this reason in another way.
-pub fn note_said(reason: &str) {
+pub(crate) fn note_said(reason: &str) {
     USER.with_borrow_mut(|user| {
         if let Some(user) = user {
             (user.recent).push((SystemClock.monotonic(), reason.to_owned()));

@@ -39,7 +39,7 @@ pub struct FromEnvironment {
 }
 
 /// The properties set by `OTTLA_DEFAULT_*` variables.
-pub fn image_defaults<'a>(
+pub(crate) fn image_defaults<'a>(
     variables: impl IntoIterator<Item = (&'a str, &'a str)>,
 ) -> Vec<FromEnvironment> {
     let mut found: Vec<_> = variables

@@ -90,7 +90,7 @@ mod supplements;
 mod system_properties;
 #[cfg(test)]
 mod testing;
-pub mod thread_counts;
+mod thread_counts;
 pub mod tiered_topic;
 mod tiering;
 pub mod topic;
@@ -99,7 +99,7 @@ mod transaction;
 mod unapplied;
 pub mod units;
 mod url_secrets;
-pub mod value;
+mod value;
 mod voter_list;
 
 pub use cluster::NodeListener;
@@ -142,7 +142,7 @@ pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
 });
 
 /// The broker keys by subject, in the order of the documentation.
-pub static SUBJECTS: &[(&str, &[Key])] = &[
+pub(crate) static SUBJECTS: &[(&str, &[Key])] = &[
     ("Node", node::KEYS),
     ("Network", network::KEYS),
     ("Log", log::KEYS),

@@ -152,7 +152,7 @@ pub fn topic_key(name: &str) -> Option<&'static Key> {
 /// Validates a topic's own configs for CreateTopics and AlterConfigs (`LogConfig.validate`): names, types, bounds and
 /// combinations. `effective` is the topic's configuration with `overrides` applied. The error message belongs to
 /// `INVALID_CONFIG`.
-pub fn validate_topic(
+pub(crate) fn validate_topic(
     overrides: &BTreeMap<String, String>,
     effective: &TopicConfig,
 ) -> Result<(), String> {
@@ -173,7 +173,7 @@ pub fn validate_topic(
 
 /// As [`validate_topic`], for a change of the `current` configs of a topic. Configs that an older broker has stored,
 /// and that no longer exist, do not prevent changes of others.
-pub fn validate_topic_change(
+pub(crate) fn validate_topic_change(
     current: &BTreeMap<String, String>,
     altered: &BTreeMap<String, String>,
     effective: &TopicConfig,

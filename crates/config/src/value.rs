@@ -145,7 +145,7 @@ impl fmt::Debug for Password {
 }
 
 /// A field type of a settings struct.
-pub trait Field: Sized {
+pub(crate) trait Field: Sized {
     /// The type in the configuration table.
     const KIND: ConfigType;
 

@@ -78,7 +78,7 @@ pub struct Decision<R> {
 
 impl<R> Decision<R> {
     /// A decision without records.
-    pub fn without_records(response: R) -> Self {
+    pub(crate) fn without_records(response: R) -> Self {
         Self {
             records: Vec::new(),
             response,

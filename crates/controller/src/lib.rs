@@ -39,14 +39,14 @@
 //! | Which leader does a voter name to brokers? | `voter/leadership.rs` |
 //! | Who changes the voters when a single node joins or leaves a cluster? | `raft_log/controller_migration.rs` |
 
-pub mod commit_batch;
+mod commit_batch;
 pub mod decisions;
 pub mod embedded;
-pub mod healing;
+mod healing;
 pub mod offline;
 pub mod planner;
 pub mod raft_log;
-pub mod record_log;
+mod record_log;
 pub mod server;
 pub mod size_limit;
 #[cfg(any(test, feature = "testing"))]

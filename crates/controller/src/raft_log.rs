@@ -222,12 +222,12 @@ impl MetadataLog {
     }
 
     /// Whether a metadata transaction is open.
-    pub fn in_transaction(&self) -> bool {
+    pub(crate) fn in_transaction(&self) -> bool {
         self.state.in_transaction()
     }
 
     /// The latest snapshot, except for the one written by `format`.
-    pub fn latest_snapshot(&self) -> Option<SnapshotId> {
+    pub(crate) fn latest_snapshot(&self) -> Option<SnapshotId> {
         self.snapshots
             .keys()
             .next_back()
@@ -285,7 +285,10 @@ impl MetadataLog {
 
     /// Start a snapshot of the state at the end of the log. It can be written on another thread while the log is in
     /// use.
-    pub fn begin_snapshot(&self, now: Timestamp) -> Result<PendingSnapshot, MetadataLogError> {
+    pub(crate) fn begin_snapshot(
+        &self,
+        now: Timestamp,
+    ) -> Result<PendingSnapshot, MetadataLogError> {
         let id = SnapshotId {
             epoch: self.epoch,
             end_offset: self.end_offset(),
@@ -319,7 +322,7 @@ impl MetadataLog {
     }
 
     /// Register a snapshot that was written, and delete expired snapshots and log segments.
-    pub fn complete_snapshot(
+    pub(crate) fn complete_snapshot(
         &mut self,
         written: WrittenSnapshot,
         now: Timestamp,
@@ -340,7 +343,7 @@ impl MetadataLog {
     }
 
     /// False if a write or sync has failed, so that the content on disk is unknown.
-    pub fn is_usable(&self) -> bool {
+    pub(crate) fn is_usable(&self) -> bool {
         !self.failed
     }
 

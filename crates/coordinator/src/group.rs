@@ -6,20 +6,20 @@
 //! `streams`, what they share with share groups in `modern_group`, committed offsets in `offsets`, `offset_commit` and
 //! `offset_expiration`, and admin requests in `describe`. `memory` keeps all of them within the broker's limits.
 
-pub mod assignor;
+mod assignor;
 pub mod config;
 pub mod consumer_protocol;
 pub mod coordinator;
 pub mod deleted_offsets;
 pub mod lag;
 pub mod message;
-pub mod offsets;
+mod offsets;
 pub mod records;
 pub mod sample;
 pub mod share;
 pub mod topic_access;
 pub mod topics;
-pub mod transactional_offsets;
+mod transactional_offsets;
 
 mod admission;
 mod assigned_counts;
@@ -163,7 +163,8 @@ impl GroupShard {
     }
 
     /// Number of groups.
-    pub fn group_count(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn group_count(&self) -> usize {
         self.groups.len()
     }
 

@@ -42,7 +42,7 @@ pub mod group;
 pub mod internal_topic;
 pub mod loader;
 pub mod record;
-pub mod runtime;
+mod runtime;
 pub mod shard;
 pub mod share;
 pub mod share_partition;

@@ -45,7 +45,7 @@ mod task;
 #[cfg(test)]
 pub(crate) mod testing;
 
-pub use current::CurrentRuntime;
+pub(crate) use current::CurrentRuntime;
 
 /// Requests queued for one shard; further callers wait for a free slot.
 const MAILBOX_CAPACITY: usize = 1024;
@@ -77,17 +77,17 @@ enum Call<S: Shard> {
 }
 
 /// The response of a shard, or the error if its records were not committed in time.
-pub type Answer<S> = Result<<S as Shard>::Response, ResponseError>;
+pub(crate) type Answer<S> = Result<<S as Shard>::Response, ResponseError>;
 
 /// Runs [`super::shard::Effect::Spawn`] in the given leader epoch. The result is sent to the shard as a request.
-pub type RunTask<S> = Box<
+pub(crate) type RunTask<S> = Box<
     dyn Fn(LeaderEpoch, <S as Shard>::Task) -> BoxFuture<'static, Option<<S as Shard>::Request>>
         + Send
         + Sync,
 >;
 
 /// What the shards of a coordinator need from the broker.
-pub struct ShardContext<S: Shard> {
+pub(crate) struct ShardContext<S: Shard> {
     /// The broker's clock.
     pub clock: Arc<dyn Clock>,
     /// Maximum size of a batch after decompression, in bytes.
@@ -105,7 +105,7 @@ impl<S: Shard> fmt::Debug for ShardContext<S> {
 }
 
 /// Runs the shards of one coordinator and sends requests to them.
-pub struct CoordinatorRuntime<S: Shard> {
+pub(crate) struct CoordinatorRuntime<S: Shard> {
     /// One for each partition; `None` if this broker does not lead it.
     shards: Vec<ArcSwapOption<ShardHandle<S>>>,
     new_shard: Arc<dyn Fn() -> S + Send + Sync>,
@@ -159,7 +159,7 @@ impl Status {
 impl<S: Shard> CoordinatorRuntime<S> {
     /// Create the runtime of a topic with this number of partitions. [`Self::follow`] starts the shards, on `runtime` and
     /// until `shutdown` is requested.
-    pub fn new(
+    pub(crate) fn new(
         partitions: usize,
         context: ShardContext<S>,
         new_shard: impl Fn() -> S + Send + Sync + 'static,
@@ -184,7 +184,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
     }
 
     /// Start the shards whose partitions this broker leads in `topic`, and stop the others. Calls must not overlap.
-    pub fn follow(&self, topic: &Topic) {
+    pub(crate) fn follow(&self, topic: &Topic) {
         for (shard, index) in (0..self.shard_count()).zip(0..) {
             let index = PartitionIndex(index);
             match topic.assignment(index).filter(Assignment::is_leader) {
@@ -195,7 +195,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
     }
 
     /// Stop all shards.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         (0..self.shard_count()).for_each(|shard| self.on_resignation(shard));
     }
 
@@ -252,7 +252,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
     }
 
     /// The shards of the partitions that this broker leads.
-    pub fn led(&self) -> Vec<usize> {
+    pub(crate) fn led(&self) -> Vec<usize> {
         self.running().map(|(shard, _)| shard).collect()
     }
 
@@ -266,12 +266,12 @@ impl<S: Shard> CoordinatorRuntime<S> {
     }
 
     /// Number of shards, including those on other brokers.
-    pub fn shard_count(&self) -> usize {
+    pub(crate) fn shard_count(&self) -> usize {
         self.shards.len()
     }
 
     /// Numbers of shards of this broker that are loading, active and failed.
-    pub fn states(&self) -> [usize; 3] {
+    pub(crate) fn states(&self) -> [usize; 3] {
         let mut counts = [0; 3];
         for (_, handle) in self.running() {
             counts[usize::from(handle.status.stage().min(FAILED))] += 1;
@@ -285,12 +285,12 @@ impl<S: Shard> CoordinatorRuntime<S> {
     }
 
     /// Whether this broker leads the partition of the shard, but cannot run it.
-    pub fn has_failed(&self, shard: usize) -> bool {
+    pub(crate) fn has_failed(&self, shard: usize) -> bool {
         (self.running_shard(shard)).is_some_and(|handle| handle.status.stage() == FAILED)
     }
 
     /// How many shards are unavailable, with the first of them as an example; `None` if all are available.
-    pub fn failure(&self) -> Option<String> {
+    pub(crate) fn failure(&self) -> Option<String> {
         let mut failed = self
             .running()
             .filter(|(_, handle)| handle.status.stage() == FAILED);
@@ -308,7 +308,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
     /// # Errors
     /// NOT_COORDINATOR if the shard is not on this broker or stops, COORDINATOR_LOAD_IN_PROGRESS while it is loading,
     /// COORDINATOR_NOT_AVAILABLE if its records do not reach the other replicas in time. They may be committed later.
-    pub async fn ask(
+    pub(crate) async fn ask(
         &self,
         shard: usize,
         request: S::Request,
@@ -354,7 +354,11 @@ impl<S: Shard> CoordinatorRuntime<S> {
     /// Queue a request without waiting, even while the shard is loading. If the mailbox of an inactive shard is full, the
     /// request is dropped. The caller may wait for the response later, or discard it. `None` if the shard is not on this
     /// broker.
-    pub fn tell(&self, shard: usize, request: S::Request) -> Option<oneshot::Receiver<Answer<S>>> {
+    pub(crate) fn tell(
+        &self,
+        shard: usize,
+        request: S::Request,
+    ) -> Option<oneshot::Receiver<Answer<S>>> {
         let shard = self.running_shard(shard)?;
         let (reply, response) = oneshot::channel();
         let sent = shard.mailbox.try_send(Call::Request(request, None, reply));

@@ -182,7 +182,7 @@ pub struct Deadline(pub u64);
 
 impl Deadline {
     /// The deadline `ms` later; a negative delay counts as zero.
-    pub fn after_ms(self, ms: i64) -> Self {
+    pub(crate) fn after_ms(self, ms: i64) -> Self {
         Self(self.0.saturating_add(u64::try_from(ms).unwrap_or(0)))
     }
 }

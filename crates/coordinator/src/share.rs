@@ -7,9 +7,9 @@
 
 pub mod coordinator;
 pub mod message;
-pub mod partitions;
+mod partitions;
 pub mod records;
-pub mod state_batches;
+mod state_batches;
 
 mod other_brokers;
 mod redundant_records;

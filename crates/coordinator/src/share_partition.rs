@@ -8,19 +8,19 @@ mod dead_letter_contents;
 mod dead_letter_producer;
 mod dead_letter_queue;
 mod dead_letter_topic;
-pub mod dead_letters;
+mod dead_letters;
 pub mod delayed_share_fetch;
 pub mod group_settings;
-pub mod in_flight;
+mod in_flight;
 mod in_flight_batches;
 mod lost_records;
 mod metrics;
 pub mod share_partition;
-pub mod share_partition_handle;
+mod share_partition_handle;
 pub mod share_partition_manager;
 pub mod share_session;
 mod stuck_groups;
-pub mod waiting;
+mod waiting;
 
 #[cfg(test)]
 mod tests;

@@ -11,7 +11,7 @@ pub mod coordinator;
 pub mod markers;
 pub mod message;
 pub mod other_brokers;
-pub mod recent_timeouts;
+mod recent_timeouts;
 pub mod records;
 pub mod state;
 pub mod verification;

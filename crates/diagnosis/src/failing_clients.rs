@@ -20,7 +20,7 @@ use ottla_telemetry::events::Action;
 use ottla_telemetry::events::words::{counted, rough_span};
 use ottla_telemetry::problem::Problems;
 
-pub mod warning;
+mod warning;
 
 const RAISE_TIMEOUT: &str =
     "Raise the client's request timeout, because retries without idempotence create duplicates.";

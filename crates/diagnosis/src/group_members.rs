@@ -103,7 +103,7 @@ pub async fn members(broker: &Broker, group: &GroupView) -> Vec<Member> {
 }
 
 /// Describe the classic ones of `groups`. Shards that do not answer in time are left out.
-pub async fn classic_groups<'a>(
+pub(crate) async fn classic_groups<'a>(
     broker: &Broker,
     groups: impl Iterator<Item = &'a GroupView>,
 ) -> Vec<DescribedGroup> {

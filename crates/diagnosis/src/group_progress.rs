@@ -26,11 +26,11 @@ const STEADY: Duration = Duration::from_secs(3600);
 const BEYOND_END: i64 = i64::MAX;
 
 /// A topic and the index of a partition.
-pub type Place = (Arc<str>, i32);
+pub(crate) type Place = (Arc<str>, i32);
 
 /// A committed offset.
 #[derive(Clone, Debug)]
-pub struct Committed {
+pub(crate) struct Committed {
     pub place: Place,
     pub offset: i64,
     /// `None` if the leader has not told.
@@ -48,7 +48,7 @@ pub struct Rhythm {
 
 /// What the samples so far say about one group. Times are those of the monotonic clock.
 #[derive(Debug)]
-pub struct Progress {
+pub(crate) struct Progress {
     sampled_at: Duration,
     /// It changes with every commit that moves an offset.
     sum_of_offsets: i64,
@@ -80,7 +80,7 @@ fn sum_of(offsets: &[Committed]) -> i64 {
 }
 
 impl Progress {
-    pub fn new(offsets: &[Committed], now: Duration) -> Self {
+    pub(crate) fn new(offsets: &[Committed], now: Duration) -> Self {
         Self {
             sampled_at: now,
             sum_of_offsets: sum_of(offsets),
@@ -95,7 +95,7 @@ impl Progress {
 
     /// Time without consumers does not count as waiting. A short break does not restart the count either, because a
     /// consumer may crash at the same record again and again.
-    pub fn sample(&mut self, offsets: &[Committed], has_members: bool, now: Duration) {
+    pub(crate) fn sample(&mut self, offsets: &[Committed], has_members: bool, now: Duration) {
         let elapsed = now.saturating_sub(std::mem::replace(&mut self.sampled_at, now));
         let sum = sum_of(offsets);
         let has_committed = std::mem::replace(&mut self.sum_of_offsets, sum) != sum;
@@ -194,7 +194,10 @@ impl Progress {
     }
 
     /// The other offsets.
-    pub fn moving<'a>(&self, offsets: &'a [Committed]) -> impl Iterator<Item = &'a Committed> {
+    pub(crate) fn moving<'a>(
+        &self,
+        offsets: &'a [Committed],
+    ) -> impl Iterator<Item = &'a Committed> {
         let limit = self.rhythm().limit;
         offsets.iter().filter(move |it| self.waited(it) < limit)
     }
@@ -206,7 +209,7 @@ impl Progress {
         all.filter_map(move |(place, it)| (it.moved_at? >= since).then_some(place))
     }
 
-    pub fn is_behind(&self) -> bool {
+    pub(crate) fn is_behind(&self) -> bool {
         let ends = self.lags.front().zip(self.lags.back());
         ends.is_some_and(|(first, last)| last.0 >= first.0 + LASTING && last.1 >= first.1)
     }

@@ -5,7 +5,7 @@ use ottla_protocol::declared::ottla_status::GroupStatus;
 use ottla_protocol::group_type::GroupType;
 
 /// A share group does not. The leaders of its partitions have its progress.
-pub fn commits_offsets(protocol: &str) -> bool {
+pub(crate) fn commits_offsets(protocol: &str) -> bool {
     GroupType::parse(protocol) != GroupType::Share
 }
 

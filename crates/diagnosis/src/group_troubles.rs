@@ -75,7 +75,7 @@ const RECURRING: [Recurring; 6] = [
 
 /// The most severe problem of a group, and of those the one that explains most. `of_progress` is that of its commits. The
 /// newest of its `events` comes first.
-pub fn problem(
+pub(crate) fn problem(
     group: &str,
     events: &[&Event],
     is_rebalancing: bool,
@@ -142,7 +142,7 @@ fn unfinished_rebalance(group: &str, events: &[&Event], now_ms: i64) -> Option<P
 }
 
 /// The problem of a group that has missed this many offsets in each topic.
-pub fn missed(group: &str, missed: &BTreeMap<Arc<str>, i64>) -> Option<Problem> {
+pub(crate) fn missed(group: &str, missed: &BTreeMap<Arc<str>, i64>) -> Option<Problem> {
     let topics = missed.iter().take(MAX_TOPICS).map(|(topic, offsets)| {
         let offsets = counted(usize::try_from(*offsets).unwrap_or(0), "offset");
         Text::words(offsets) + " of " + Text::topic(topic)

@@ -30,7 +30,7 @@ const VERSIONS: RangeInclusive<i16> = 0..=3;
 
 /// DescribeAcls.
 #[derive(Debug)]
-pub struct DescribeAcls;
+pub(crate) struct DescribeAcls;
 
 impl Handler for DescribeAcls {
     type Request = DescribeAclsRequest;
@@ -71,7 +71,7 @@ impl Handler for DescribeAcls {
 
 /// CreateAcls.
 #[derive(Debug)]
-pub struct CreateAcls;
+pub(crate) struct CreateAcls;
 
 impl Handler for CreateAcls {
     type Request = CreateAclsRequest;
@@ -114,7 +114,7 @@ impl Handler for CreateAcls {
 
 /// DeleteAcls.
 #[derive(Debug)]
-pub struct DeleteAcls;
+pub(crate) struct DeleteAcls;
 
 impl Handler for DeleteAcls {
     type Request = DeleteAclsRequest;

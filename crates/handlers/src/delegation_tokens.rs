@@ -60,7 +60,7 @@ fn check_may_hold(broker: &Broker, context: &RequestContext<'_>) -> Result<(), R
 
 /// CreateDelegationToken.
 #[derive(Debug)]
-pub struct CreateDelegationToken;
+pub(crate) struct CreateDelegationToken;
 
 impl Handler for CreateDelegationToken {
     type Request = CreateDelegationTokenRequest;
@@ -157,7 +157,7 @@ fn not_created(
 
 /// RenewDelegationToken.
 #[derive(Debug)]
-pub struct RenewDelegationToken;
+pub(crate) struct RenewDelegationToken;
 
 impl Handler for RenewDelegationToken {
     type Request = RenewDelegationTokenRequest;
@@ -189,7 +189,7 @@ impl Handler for RenewDelegationToken {
 
 /// ExpireDelegationToken.
 #[derive(Debug)]
-pub struct ExpireDelegationToken;
+pub(crate) struct ExpireDelegationToken;
 
 impl Handler for ExpireDelegationToken {
     type Request = ExpireDelegationTokenRequest;
@@ -221,7 +221,7 @@ impl Handler for ExpireDelegationToken {
 
 /// DescribeDelegationToken.
 #[derive(Debug)]
-pub struct DescribeDelegationToken;
+pub(crate) struct DescribeDelegationToken;
 
 impl Handler for DescribeDelegationToken {
     type Request = DescribeDelegationTokenRequest;

@@ -47,7 +47,7 @@ use ottla_protocol::messages::{ApiKey, GetTelemetrySubscriptionsRequest, PushTel
 
 use self::outcomes::{About, Outcomes};
 
-pub mod acls;
+mod acls;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
 mod alter_client_quotas;
@@ -64,7 +64,7 @@ mod controller_apis;
 mod create_partitions;
 mod create_topics;
 mod current_leader;
-pub mod delegation_tokens;
+mod delegation_tokens;
 mod delete_groups;
 mod delete_records;
 mod delete_topics;
@@ -119,7 +119,7 @@ mod partition_view;
 mod produce;
 mod protected_topics;
 mod raft_voters;
-pub mod sasl;
+mod sasl;
 mod share_acknowledge;
 mod share_fetch;
 mod share_group_describe;
@@ -408,7 +408,7 @@ fn run<'a, H: Handler>(
 }
 
 #[cfg(test)]
-pub mod testing;
+mod testing;
 
 #[cfg(test)]
 mod tests;

@@ -21,7 +21,7 @@ const ILLEGAL_STATE: i16 = ResponseError::IllegalSaslState.code();
 
 /// SaslHandshake.
 #[derive(Debug)]
-pub struct SaslHandshake;
+pub(crate) struct SaslHandshake;
 
 impl Handler for SaslHandshake {
     type Request = SaslHandshakeRequest;
@@ -50,7 +50,7 @@ impl Handler for SaslHandshake {
 
 /// SaslAuthenticate.
 #[derive(Debug)]
-pub struct SaslAuthenticate;
+pub(crate) struct SaslAuthenticate;
 
 impl Handler for SaslAuthenticate {
     type Request = SaslAuthenticateRequest;

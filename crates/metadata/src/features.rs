@@ -15,13 +15,13 @@ pub const ELR_MIN_METADATA_VERSION: MetadataVersion = MetadataVersion::IBP_4_0_I
 pub const KRAFT_VERSION_FEATURE: &str = "kraft.version";
 
 /// The highest supported level of `share.version` (`ShareVersion.SV_2`).
-pub const SHARE_VERSION: i16 = 2;
+pub(crate) const SHARE_VERSION: i16 = 2;
 /// The highest supported level of `streams.version` (`StreamsVersion.SV_1`).
-pub const STREAMS_VERSION: i16 = 1;
+pub(crate) const STREAMS_VERSION: i16 = 1;
 
 /// All features with their minimum and maximum levels. The maximum must be accurate, because it prevents the controller
 /// from finalizing a higher level, and the broker from opening the log of such a cluster.
-pub const FEATURES: [(&str, i16, i16); 7] = [
+pub(crate) const FEATURES: [(&str, i16, i16); 7] = [
     ("eligible.leader.replicas.version", 0, 1),
     ("group.version", 0, 1),
     ("kraft.version", 0, 1),
@@ -92,7 +92,7 @@ pub fn controllers_clear_elr(cluster: &ClusterImage) -> bool {
     controllers_have(cluster, CLEAR_ELR_FEATURE)
 }
 
-pub fn controllers_have(cluster: &ClusterImage, feature: &str) -> bool {
+pub(crate) fn controllers_have(cluster: &ClusterImage, feature: &str) -> bool {
     let mut voters = cluster.current_controllers().peekable();
     voters.peek().is_some() && voters.all(|it| it.features.iter().any(|it| it.name == feature))
 }

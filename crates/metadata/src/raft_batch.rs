@@ -236,7 +236,7 @@ pub fn decode(header: &BatchHeader, body: &[u8]) -> Result<Content, DecodeBatchE
 ///
 /// # Errors
 /// The batch is corrupt, or `visit` failed.
-pub fn for_each_record(
+pub(crate) fn for_each_record(
     header: &BatchHeader,
     body: &[u8],
     mut visit: impl FnMut(RawRecord<'_>) -> Result<(), DecodeBatchError>,
@@ -271,7 +271,7 @@ pub struct RawRecord<'a> {
 
 impl RawRecord<'_> {
     /// Decode the metadata record, and return its version as well.
-    pub fn decode_metadata(&self) -> Result<(MetadataRecord, i16), DecodeBatchError> {
+    pub(crate) fn decode_metadata(&self) -> Result<(MetadataRecord, i16), DecodeBatchError> {
         MetadataRecord::decode(self.value).map_err(|reason| DecodeBatchError::Record {
             offset: self.offset,
             reason,
@@ -279,7 +279,7 @@ impl RawRecord<'_> {
     }
 
     /// Decode the control record.
-    pub fn decode_control(&self) -> Result<ControlRecord, DecodeBatchError> {
+    pub(crate) fn decode_control(&self) -> Result<ControlRecord, DecodeBatchError> {
         let kind = ControlType::parse_key(self.key).ok_or(DecodeBatchError::UnknownControl)?;
         ControlRecord::decode(kind, self.value)
             .map_err(|reason| DecodeBatchError::Record {

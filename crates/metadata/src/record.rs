@@ -13,13 +13,13 @@
 //! state wrong. Unknown tagged fields are ignored, as later releases may add them. The image defines how records change
 //! the state.
 
-pub mod broker;
-pub mod cluster;
+mod broker;
+mod cluster;
 pub mod control;
 pub mod json;
-pub mod security;
-pub mod topic;
-pub mod version;
+mod security;
+mod topic;
+mod version;
 
 pub use broker::*;
 pub use cluster::*;
@@ -35,7 +35,7 @@ use ottla_protocol::schema::{Encoding, Field, Message, decode_all};
 use ottla_protocol::varint;
 
 /// The only frame version.
-pub const FRAME_VERSION: u32 = 1;
+pub(crate) const FRAME_VERSION: u32 = 1;
 
 macro_rules! records {
     ($( $key:literal $variant:ident($record:ident) [$low:literal - $high:literal], )*) => {
@@ -124,7 +124,7 @@ records! {
     29 UnregisterController(UnregisterControllerRecord) [0-0],
 }
 
-pub fn schema_of(api_key: u32) -> Option<&'static RecordSchema> {
+pub(crate) fn schema_of(api_key: u32) -> Option<&'static RecordSchema> {
     let at = SCHEMAS
         .binary_search_by_key(&api_key, |schema| schema.api_key)
         .ok()?;
@@ -195,4 +195,4 @@ impl MetadataRecord {
 }
 
 #[cfg(test)]
-pub mod tests;
+mod tests;

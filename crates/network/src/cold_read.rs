@@ -96,7 +96,7 @@ impl ColdReads {
 
     /// Wait until the `len` bytes at `position`, which lie in `range`, are in the page cache. Returns true when they are
     /// known to have been read from disk for this call.
-    pub async fn make_resident(
+    pub(crate) async fn make_resident(
         &self,
         range: &FileRange,
         position: u64,

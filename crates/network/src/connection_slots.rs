@@ -153,7 +153,7 @@ impl ConnectionSlots {
     }
 
     /// Have all connections check whether they should end.
-    pub fn wake_all(&self) {
+    pub(crate) fn wake_all(&self) {
         let counts = self.lock();
         counts.open.values().for_each(|open| open.handle.wake());
     }

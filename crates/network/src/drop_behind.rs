@@ -24,7 +24,7 @@ const READ_AHEAD: u64 = 32 << 20;
 
 /// The runs that one connection has read from disk.
 #[derive(Default)]
-pub struct DropBehind {
+pub(crate) struct DropBehind {
     /// Least recently used first.
     runs: Vec<Run>,
 }
@@ -44,7 +44,7 @@ struct Run {
 }
 
 /// Pages that can be dropped.
-pub struct Stale {
+pub(crate) struct Stale {
     /// The file that holds them.
     pub file: Arc<dyn File>,
     /// Position of the first byte.
@@ -56,7 +56,7 @@ pub struct Stale {
 impl DropBehind {
     /// Record that a window was sent; `missed` means that it had to be read from disk. Returns the pages that can be
     /// dropped now.
-    pub fn sent(
+    pub(crate) fn sent(
         &mut self,
         file: &Arc<dyn File>,
         position: u64,
@@ -97,7 +97,7 @@ impl DropBehind {
     }
 
     /// Called when the connection closes: returns the remaining pages of all runs.
-    pub fn finish(&mut self) -> impl Iterator<Item = Stale> + '_ {
+    pub(crate) fn finish(&mut self) -> impl Iterator<Item = Stale> + '_ {
         self.runs.drain(..).filter_map(Run::rest)
     }
 
@@ -149,7 +149,7 @@ impl Run {
 
 impl Stale {
     /// Ask the kernel to drop the pages. The call may wait for other CPUs, so run it on a thread that may block.
-    pub fn drop_pages(&self) {
+    pub(crate) fn drop_pages(&self) {
         let (Some(fd), Some(len)) = (self.file.fd(), std::num::NonZeroU64::new(self.len)) else {
             return;
         };

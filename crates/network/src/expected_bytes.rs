@@ -9,25 +9,25 @@ const MIN: usize = 4096;
 
 /// An estimate of the next read from those before.
 #[derive(Debug)]
-pub struct ExpectedBytes {
+pub(crate) struct ExpectedBytes {
     bytes: usize,
     max: usize,
 }
 
 impl ExpectedBytes {
     /// Nothing was read yet. Estimates are at most `max`.
-    pub const fn new(max: usize) -> Self {
+    pub(crate) const fn new(max: usize) -> Self {
         Self { bytes: MIN, max }
     }
 
     /// The memory for the next read.
-    pub const fn get(&self) -> usize {
+    pub(crate) const fn get(&self) -> usize {
         self.bytes
     }
 
     /// A read has returned this many bytes. After a long one, several short ones must follow until little is expected.
     #[inline]
-    pub fn learn(&mut self, read: usize) {
+    pub(crate) fn learn(&mut self, read: usize) {
         let bytes = read.saturating_mul(2).max(self.bytes / 2);
         self.bytes = bytes.clamp(MIN, self.max);
     }

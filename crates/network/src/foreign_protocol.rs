@@ -24,7 +24,7 @@ pub enum ForeignProtocol {
 }
 
 /// The response that a browser or `curl` displays when it connects to the Kafka port.
-pub const HTTP_RESPONSE: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\
+pub(crate) const HTTP_RESPONSE: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\
     Content-Type: text/plain\r\n\
     Content-Length: 48\r\n\
     Connection: close\r\n\

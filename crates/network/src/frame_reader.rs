@@ -35,7 +35,7 @@ pub(super) mod direct_read;
 mod error;
 mod long_request;
 
-pub use error::FrameError;
+pub(crate) use error::FrameError;
 use long_request::LongRequest;
 
 /// Maximum size of the read buffer, and the longest frame that is not charged to the shared memory. With read-ahead,
@@ -51,7 +51,7 @@ const API_KEY_BYTES: usize = 2;
 
 /// A request as received, without its length field; releases its memory on drop.
 #[derive(Debug)]
-pub struct Frame {
+pub(crate) struct Frame {
     /// Header and body.
     pub bytes: Bytes,
     charge: Option<SharedCharge>,
@@ -71,7 +71,7 @@ impl Frame {
 
 /// Reads requests from a connection.
 #[derive(Debug)]
-pub struct FrameReader {
+pub(crate) struct FrameReader {
     connection: Arc<ConnectionHandle>,
     buffer: BytesMut,
     /// The size of the next buffer.
@@ -96,7 +96,7 @@ pub struct FrameReader {
 
 impl FrameReader {
     /// The reader for `connection`.
-    pub fn new(connection: Arc<ConnectionHandle>, limits: &NetworkLimits) -> Self {
+    pub(crate) fn new(connection: Arc<ConnectionHandle>, limits: &NetworkLimits) -> Self {
         Self {
             connection,
             buffer: BytesMut::new(),
@@ -115,7 +115,7 @@ impl FrameReader {
     }
 
     /// Change the length of the longest request.
-    pub fn set_max_frame(&mut self, bytes: usize) {
+    pub(crate) fn set_max_frame(&mut self, bytes: usize) {
         self.max_frame = bytes;
     }
 
@@ -129,12 +129,12 @@ impl FrameReader {
     }
 
     /// Whether part of the next request has arrived.
-    pub fn is_receiving(&self) -> bool {
+    pub(crate) fn is_receiving(&self) -> bool {
         self.long.is_some() || !self.buffer.is_empty()
     }
 
     /// Restart the stall timeout: the connection did not read while it was handling another request.
-    pub fn resume(&mut self, now: Instant) {
+    pub(crate) fn resume(&mut self, now: Instant) {
         if let Some(since) = &mut self.waiting_since {
             *since = now;
         }
@@ -146,7 +146,10 @@ impl FrameReader {
     /// Return the next frame, or `None` when the client closed the connection between frames.
     ///
     /// Cancel safe: bytes already read stay in the reader.
-    pub async fn next(&mut self, stream: &mut Transport) -> Result<Option<Frame>, FrameError> {
+    pub(crate) async fn next(
+        &mut self,
+        stream: &mut Transport,
+    ) -> Result<Option<Frame>, FrameError> {
         loop {
             if let Some(long) = &mut self.long {
                 relay::return_to_runtime().await;

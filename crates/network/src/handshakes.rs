@@ -234,7 +234,7 @@ impl Handshakes {
     }
 
     /// Close the connection that has waited longest, to let in one that `limit` keeps waiting on `listener`.
-    pub fn make_room(&self, limit: Full, listener: &str, now: Instant) {
+    pub(crate) fn make_room(&self, limit: Full, listener: &str, now: Instant) {
         let mut open = lock(&self.open);
         let has_its_slot =
             |one: &Authenticating| limit == Full::Broker || &*one.listener == listener;

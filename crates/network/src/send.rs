@@ -39,7 +39,7 @@ const COPY_BYTES: u64 = 256 * 1024;
 
 /// Bytes sent from files, by method.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub struct Sent {
+pub(crate) struct Sent {
     /// Directly from the page cache.
     pub by_sendfile: u64,
     /// Copied through a buffer of the broker.
@@ -48,7 +48,7 @@ pub struct Sent {
 
 /// Sends the parts of responses over one connection.
 #[derive(Debug)]
-pub struct Sender<'a> {
+pub(crate) struct Sender<'a> {
     stream: &'a Transport,
     cold_reads: &'a ColdReads,
     behind: &'a Mutex<DropBehind>,
@@ -63,7 +63,7 @@ pub struct Sender<'a> {
 
 impl<'a> Sender<'a> {
     /// Create a sender for `stream`; `behind` tracks what was read from disk only for this client.
-    pub fn new(
+    pub(crate) fn new(
         stream: &'a Transport,
         cold_reads: &'a ColdReads,
         behind: &'a Mutex<DropBehind>,
@@ -82,7 +82,7 @@ impl<'a> Sender<'a> {
     }
 
     /// Send `bytes` as a complete response.
-    pub async fn send_bytes(&self, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) async fn send_bytes(&self, bytes: &[u8]) -> io::Result<()> {
         match self.stream {
             Transport::Tls(stream) => self.encrypt_bytes(stream, bytes).await,
             _ => self.send(bytes, false).await,
@@ -93,7 +93,7 @@ impl<'a> Sender<'a> {
     ///
     /// # Errors
     /// After any error the frame is incomplete, so the connection must be closed.
-    pub async fn send_parts(&self, parts: Vec<Part>) -> io::Result<Sent> {
+    pub(crate) async fn send_parts(&self, parts: Vec<Part>) -> io::Result<Sent> {
         if let Transport::Tls(stream) = self.stream {
             return self.encrypt_parts(stream, &parts).await;
         }

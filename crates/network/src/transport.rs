@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 
 use tls::TlsStream;
 
-pub mod handshake;
+pub(crate) mod handshake;
 pub mod tls;
 
 /// The stream of one client connection.
@@ -77,22 +77,11 @@ impl Transport {
     }
 
     /// Ready when reading may make progress.
-    pub fn poll_read_ready(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+    pub(crate) fn poll_read_ready(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
             Self::Tls(stream) if stream.has_received() => Poll::Ready(Ok(())),
             Self::KernelTls(stream) if stream.has_received() => Poll::Ready(Ok(())),
             _ => self.socket().poll_read_ready(context),
-        }
-    }
-
-    /// Write `bytes` as far as that is possible without waiting.
-    ///
-    /// # Errors
-    /// Fails when the socket fails or is full.
-    pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
-        match self {
-            Self::Tls(stream) => stream.try_write(bytes),
-            _ => self.socket().try_write(bytes),
         }
     }
 }

@@ -34,11 +34,11 @@ use crate::client_usage::{ClientUsage, handles};
 use crate::request::repeats_by_peer::RepeatsByPeer;
 use crate::request::{RequestContext, forwarded};
 
-pub mod controlled_shutdown;
+mod controlled_shutdown;
 mod fenced_producers;
 pub mod first_batches;
 pub mod known_schemas;
-pub mod open_transactions;
+mod open_transactions;
 pub mod producer_limit;
 pub(crate) mod recent_connections;
 pub mod reply_handles;

@@ -48,7 +48,7 @@ mod partition_rates;
 pub mod refusal;
 pub mod responsible;
 pub mod streaks;
-pub mod table;
+mod table;
 mod topic_changes;
 mod watched;
 

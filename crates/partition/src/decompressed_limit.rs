@@ -54,7 +54,7 @@ impl DecompressedLimit {
     }
 
     /// The limit for a batch of `size` bytes sent by a producer.
-    pub fn for_sent(self, size: usize) -> usize {
+    pub(crate) fn for_sent(self, size: usize) -> usize {
         self.bytes
             .unwrap_or_else(|| size.saturating_mul(RATIO).max(BYTES))
     }

@@ -81,7 +81,7 @@ impl DiskSpace {
 
     /// Subtract a journal of `bytes` from the remaining space; false unless as much as the reserve is left after it. With
     /// less, deleted topics would have to make room for it.
-    pub fn take_for_journal(&self, bytes: u64) -> bool {
+    pub(crate) fn take_for_journal(&self, bytes: u64) -> bool {
         let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
         let needed = signed(
             bytes
@@ -104,7 +104,7 @@ impl DiskSpace {
 
     /// Whether `available` bytes are too few. The caller should then release preallocated space before it calls
     /// [`Self::observe`].
-    pub fn is_short(&self, available: u64) -> bool {
+    pub(crate) fn is_short(&self, available: u64) -> bool {
         let rejected = self.largest_rejected.load(Ordering::Relaxed);
         self.ran_out.load(Ordering::Relaxed) || available <= self.reserve.saturating_add(rejected)
     }

@@ -207,7 +207,7 @@ impl FlushedOffset {
     /// all waiting requests. True if requests are left that arrived too late for it: the caller must queue another
     /// flush.
     #[must_use = "without another flush, the remaining requests never complete"]
-    pub fn flush_done(&self, flushed: Option<Offset>) -> bool {
+    pub(crate) fn flush_done(&self, flushed: Option<Offset>) -> bool {
         let mut state = self.lock();
         let upto = flushed.unwrap_or(Offset(i64::MAX));
         state.complete(upto);

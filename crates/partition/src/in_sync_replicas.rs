@@ -99,12 +99,12 @@ impl InSyncReplicas {
     }
 
     /// Whether a replica is in the committed ISR, or is about to join.
-    pub fn is_in_maximal(&self, broker: BrokerId) -> bool {
+    pub(crate) fn is_in_maximal(&self, broker: BrokerId) -> bool {
         self.committed.contains(&broker) || self.joining() == Some(broker)
     }
 
     /// Size of the maximal ISR.
-    pub fn maximal(&self) -> usize {
+    pub(crate) fn maximal(&self) -> usize {
         self.committed.len() + usize::from(self.joining().is_some())
     }
 

@@ -22,7 +22,7 @@ impl Partition {
     ///
     /// # Errors
     /// As [`Self::check_leader`]; NOT_LEADER_OR_FOLLOWER if this broker has no replica.
-    pub fn check_replica(&self, client: LeaderEpoch) -> Result<(), ResponseError> {
+    pub(crate) fn check_replica(&self, client: LeaderEpoch) -> Result<(), ResponseError> {
         self.check_role(client, |role| role != Role::None)
     }
 

@@ -199,7 +199,7 @@ impl LeaderState {
     }
 
     /// Whether records from before the leader epoch may be committed although the high watermark is below them.
-    pub fn is_behind_previous(&self) -> bool {
+    pub(crate) fn is_behind_previous(&self) -> bool {
         self.high_watermark < self.epoch_start
     }
 

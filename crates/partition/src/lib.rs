@@ -133,18 +133,18 @@ pub mod quota;
 mod read_failure;
 pub mod record_count;
 pub(crate) mod remote_log;
-pub mod replica;
+mod replica;
 mod replica_context;
-pub mod replica_selector;
+mod replica_selector;
 pub mod replication;
-pub mod retention;
+mod retention;
 mod retention_rules;
 mod returning_follower;
 pub mod role;
 pub(crate) mod slow_brokers;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
-pub mod throttling;
+mod throttling;
 pub mod topic;
 pub mod topic_rules;
 pub mod trash;
@@ -332,7 +332,7 @@ impl Partition {
     }
 
     /// Apply a changed topic configuration.
-    pub fn set_rules(&self, rules: Arc<TopicRules>) {
+    pub(crate) fn set_rules(&self, rules: Arc<TopicRules>) {
         let mut log = self.lock_log();
         rules.apply_to(&mut log);
         // The manager permits it again if the new rules do.
@@ -344,7 +344,7 @@ impl Partition {
     }
 
     /// The log has moved to a data directory with this disk space.
-    pub fn set_space(&self, space: Arc<DiskSpace>) {
+    pub(crate) fn set_space(&self, space: Arc<DiskSpace>) {
         self.space.store(space);
     }
 

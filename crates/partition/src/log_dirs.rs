@@ -93,7 +93,7 @@ impl LogDirs {
     }
 
     /// Whether any directory has failed. A log that is not found may be in it.
-    pub fn any_lost(&self) -> bool {
+    pub(crate) fn any_lost(&self) -> bool {
         self.offline() > 0
     }
 
@@ -152,7 +152,7 @@ impl LogDirs {
     }
 
     /// The directories that may lack acknowledged records, as far as this process has found.
-    pub fn with_lost_records(&self) -> impl Iterator<Item = &Path> {
+    pub(crate) fn with_lost_records(&self) -> impl Iterator<Item = &Path> {
         let dirs = self.dirs.iter();
         let dirs = dirs.filter(|dir| dir.has_lost_records.load(Ordering::Relaxed));
         dirs.map(|dir| dir.path.as_path())

@@ -24,14 +24,14 @@ use ottla_metadata::metadata_publisher::MetadataPublisher;
 use ottla_runtime::clock::Clock;
 use ottla_storage::lock::lock;
 
-pub mod entity;
+mod entity;
 mod metrics;
-pub mod mutation;
+mod mutation;
 pub mod rate;
-pub mod replication;
-pub mod sensors;
+mod replication;
+mod sensors;
 pub mod throttle;
-pub mod token_bucket;
+mod token_bucket;
 
 pub use entity::{QuotaClient, QuotaEntity, QuotaIndex, QuotaKind};
 pub use mutation::MutationQuota;

@@ -403,7 +403,7 @@ impl Partition {
     }
 
     /// Remove replicas from the ISR that are not caught up.
-    pub fn shrink_isr(self: &Arc<Self>) {
+    pub(crate) fn shrink_isr(self: &Arc<Self>) {
         if !self.has_followers() {
             return;
         }

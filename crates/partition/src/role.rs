@@ -36,7 +36,10 @@ pub struct Assignment {
 
 impl Assignment {
     /// The assignment of `broker` in a partition's registration.
-    pub fn from_registration(registration: &PartitionRegistration, broker: BrokerId) -> Self {
+    pub(crate) fn from_registration(
+        registration: &PartitionRegistration,
+        broker: BrokerId,
+    ) -> Self {
         let role = match registration.is_replica(broker) {
             true if registration.leader == broker => Role::Leader,
             true => Role::Follower,

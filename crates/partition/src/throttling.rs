@@ -42,7 +42,7 @@ impl ReplicationQuotas {
 
 impl Partition {
     /// Whether this leader throttles the followers that are not in sync.
-    pub fn is_throttled_leader(&self) -> bool {
+    pub(crate) fn is_throttled_leader(&self) -> bool {
         (self.rules().throttled_leaders).contains(self.id.partition)
     }
 

@@ -28,7 +28,7 @@ pub mod record;
 pub mod replica_fields;
 pub mod schema;
 pub mod share_fetch_frame;
-pub mod synced_offset;
+mod synced_offset;
 pub mod testing;
 mod untagged;
 pub mod varint;

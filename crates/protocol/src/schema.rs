@@ -159,7 +159,7 @@ pub enum Kind {
 
 impl Kind {
     /// Size of a value on the wire, if all values have the same.
-    pub const fn fixed_len(&self) -> Option<usize> {
+    pub(crate) const fn fixed_len(&self) -> Option<usize> {
         let Self::Scalar(name) = self else {
             return None;
         };

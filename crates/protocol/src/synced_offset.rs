@@ -12,13 +12,13 @@ use crate::ids::Offset;
 const TAG: i32 = 20_080;
 
 /// The offset in the field, if there is one. A malformed field vouches for nothing.
-pub fn from_partition(partition: &FetchPartition) -> Option<Offset> {
+pub(crate) fn from_partition(partition: &FetchPartition) -> Option<Offset> {
     let value = partition.unknown_tagged_fields.get(&TAG)?;
     Some(Offset(value[..].try_into().map_or(-1, i64::from_be_bytes)))
 }
 
 /// The partition with the field, if there is an offset for it.
-pub fn with(mut partition: FetchPartition, synced: Option<Offset>) -> FetchPartition {
+pub(crate) fn with(mut partition: FetchPartition, synced: Option<Offset>) -> FetchPartition {
     if let Some(synced) = synced {
         let value = Bytes::copy_from_slice(&synced.0.to_be_bytes());
         partition.unknown_tagged_fields.insert(TAG, value);

@@ -37,7 +37,7 @@ mod group_watch;
 mod open_transactions;
 mod progress;
 mod rate_limit;
-pub mod report;
+mod report;
 mod router;
 mod source;
 mod sync;

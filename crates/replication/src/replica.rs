@@ -6,9 +6,9 @@
 //! into requests and handle the responses, without any I/O of their own but that of the logs. The tests run whole clusters
 //! of them in a simulation.
 
-pub mod alter_partition_manager;
+mod alter_partition_manager;
 pub(crate) mod fetch_session_handler;
-pub mod fetcher;
+mod fetcher;
 pub mod fetcher_manager;
 mod fetcher_task;
 pub mod health_exchange;

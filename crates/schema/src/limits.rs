@@ -1,7 +1,7 @@
 //! The limits on schemas and on the work that they cause. JSON can be nested 127 levels deep, which is its parser's limit.
 
 /// Bytes in the text of a schema.
-pub const MAX_SCHEMA_BYTES: usize = 1 << 20;
+pub(crate) const MAX_SCHEMA_BYTES: usize = 1 << 20;
 /// Bytes in the body of a request. JSON escapes can make a schema's text several times as long.
 pub const MAX_BODY_BYTES: usize = 4 << 20;
 /// Bytes in a list of whole schemas.

@@ -12,7 +12,7 @@
 pub mod authorizer;
 pub mod http_get;
 mod java_regex;
-pub mod principal;
+mod principal;
 pub mod sasl;
 pub mod tls;
 

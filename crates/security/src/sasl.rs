@@ -25,12 +25,12 @@ pub mod gssapi;
 pub mod http_login;
 pub mod login_error;
 pub mod oauthbearer;
-pub mod plain;
+mod plain;
 mod revocable;
 pub mod scram;
 mod server_authenticator;
 pub mod token_file;
-pub mod verifiers;
+mod verifiers;
 
 /// An authenticated client.
 #[derive(Clone, Debug, PartialEq, Eq)]

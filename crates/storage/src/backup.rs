@@ -25,9 +25,9 @@ use serde_json::{Value, json};
 use crate::error::ReadError;
 use crate::log::leader_epoch::LeaderEpochs;
 
-pub mod committed;
+mod committed;
 pub mod deleted_topics;
-pub mod destination;
+mod destination;
 mod files;
 mod finished;
 mod incarnation;
@@ -39,9 +39,9 @@ pub mod read_only_tier;
 pub mod replace;
 pub mod restored;
 mod socket;
-pub mod staging;
+mod staging;
 pub mod stopped;
-pub mod store;
+mod store;
 
 pub use committed::Committed;
 pub use destination::{Destination, DestinationError};

@@ -191,7 +191,7 @@ impl<'a> BatchWalk<'a> {
     }
 
     /// Whether the walk has ended at a batch of a later format than this release knows.
-    pub fn is_at_later_format(&self) -> io::Result<bool> {
+    pub(crate) fn is_at_later_format(&self) -> io::Result<bool> {
         is_later_format(self.file, self.position(), self.next_offset)
     }
 

@@ -85,7 +85,7 @@ impl Name {
     }
 
     /// Whether it has a series per partition. `/metrics?scope=broker` omits these.
-    pub fn is_per_partition(self) -> bool {
+    pub(crate) fn is_per_partition(self) -> bool {
         self.metric().labels.contains(&"partition")
     }
 }

@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::page::ClientLabels;
 use super::{Collect, Name, Page};
 
-pub mod otlp;
+mod otlp;
 pub mod subscription;
 
 use otlp::{DataPoint, MAX_ATTRIBUTES, Malformed};

@@ -83,7 +83,7 @@ pub struct Recent {
 
 impl Quantiles {
     /// The quantiles of `count` samples with value zero.
-    pub fn from_zeros(count: u64) -> Self {
+    pub(crate) fn from_zeros(count: u64) -> Self {
         Self {
             values: QUANTILES.iter().map(|(label, _)| (*label, 0.0)).collect(),
             sum: 0.0,

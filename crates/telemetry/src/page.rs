@@ -124,7 +124,7 @@ impl Page {
     }
 
     /// The same without the series that name a topic, a group, a user or a client.
-    pub fn without_names(self) -> Self {
+    pub(crate) fn without_names(self) -> Self {
         Self {
             has_names: false,
             ..self
@@ -201,7 +201,13 @@ impl Page {
     }
 
     /// Adds a gauge with further labels that a client has chosen.
-    pub fn float_with(&mut self, name: Name, labels: &[&str], more: &ClientLabels, value: f64) {
+    pub(crate) fn float_with(
+        &mut self,
+        name: Name,
+        labels: &[&str],
+        more: &ClientLabels,
+        value: f64,
+    ) {
         let mut labels = Labels::from_values(name, labels);
         labels.text.pop();
         labels.has_names = true;

@@ -15,7 +15,7 @@ use super::{Collect, LimitUsage};
 
 /// Queries the operating system at each scrape.
 #[derive(Debug, Default)]
-pub struct ProcessMetrics {
+pub(crate) struct ProcessMetrics {
     /// Nanoseconds for which the runtime threads were busy.
     busy: Rates<1>,
 }

@@ -85,7 +85,7 @@ impl Catalog {
     }
 
     /// Forget a partition if it has no segments.
-    pub fn forget_if_empty(&mut self, partition: PartitionId) {
+    pub(crate) fn forget_if_empty(&mut self, partition: PartitionId) {
         if self.for_partition(partition).is_empty() {
             self.partitions.remove(&partition);
         }
@@ -218,17 +218,17 @@ impl RemoteSegments {
 
     /// The first records from offset `from` on that are in the tier and belong to the log with this history. They begin
     /// later if no segment has that offset.
-    pub fn span_from(&self, history: &LeaderEpochs, from: Offset) -> Option<Span> {
+    pub(crate) fn span_from(&self, history: &LeaderEpochs, from: Offset) -> Option<Span> {
         self.first_span(&self.copied, history, from)
     }
 
     /// As [`Self::span_from`], among the segments that may have abort markers.
-    pub fn aborts_from(&self, history: &LeaderEpochs, from: Offset) -> Option<Span> {
+    pub(crate) fn aborts_from(&self, history: &LeaderEpochs, from: Offset) -> Option<Span> {
         self.first_span(&self.with_aborts, history, from)
     }
 
     /// As [`Self::span_from`], if it begins at `offset`.
-    pub fn span_at(&self, history: &LeaderEpochs, offset: Offset) -> Option<Span> {
+    pub(crate) fn span_at(&self, history: &LeaderEpochs, offset: Offset) -> Option<Span> {
         (self.span_from(history, offset)).filter(|span| span.from == offset)
     }
 
@@ -251,13 +251,17 @@ impl RemoteSegments {
     }
 
     /// The lowest offset from `from` on that any segment has, whatever its epochs.
-    pub fn first_offset_from(&self, from: Offset) -> Option<Offset> {
+    pub(crate) fn first_offset_from(&self, from: Offset) -> Option<Offset> {
         let unknown = LeaderEpochs::default();
         self.span_from(&unknown, from).map(|span| span.from)
     }
 
     /// The segment that ends first among those whose record at `offset` has this epoch.
-    pub fn with_record(&self, offset: Offset, epoch: LeaderEpoch) -> Option<&Arc<RemoteSegment>> {
+    pub(crate) fn with_record(
+        &self,
+        offset: Offset,
+        epoch: LeaderEpoch,
+    ) -> Option<&Arc<RemoteSegment>> {
         let near = |segment: &&Arc<RemoteSegment>| segment.end.0 - self.max_span <= offset.0;
         (ending_after(&self.copied, offset).take_while(near))
             .find(|segment| segment.start <= offset && segment.epoch_at(offset) == Some(epoch))

@@ -12,7 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use ottla_protocol::compression::{Compression, decompress};
 
 /// Compressed chunks with more bytes are not read, because each is in memory as a whole.
-pub const MAX_CHUNK: u32 = 128 << 20;
+pub(crate) const MAX_CHUNK: u32 = 128 << 20;
 /// The plugin writes no longer list of sizes.
 const MAX_SIZES: usize = 10 << 20;
 

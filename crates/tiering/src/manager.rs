@@ -32,7 +32,7 @@ use crate::record::MetadataRecord;
 use crate::segment::PartitionId;
 use crate::store::StoreError;
 use crate::throttle::Throttle;
-pub use crate::tier::Status;
+pub(crate) use crate::tier::Status;
 use crate::tier::{Manager, Tier};
 
 mod copy;

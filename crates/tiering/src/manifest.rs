@@ -17,7 +17,7 @@ use crate::record::{
 use crate::segment::RemoteSegment;
 
 /// Larger manifests are not read.
-pub const MAX_MANIFEST: u64 = 16 << 20;
+pub(crate) const MAX_MANIFEST: u64 = 16 << 20;
 
 /// Why a manifest cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -28,7 +28,7 @@ pub struct Policy {
 impl Policy {
     /// Whether the first of these local segments has waited long enough for its copy (KIP-1241). The others are the rest
     /// of the log.
-    pub fn is_due_for_copy(&self, segments: &[SegmentMeta], now: Timestamp) -> bool {
+    pub(crate) fn is_due_for_copy(&self, segments: &[SegmentMeta], now: Timestamp) -> bool {
         let Some((first, later)) = segments.split_first() else {
             return false;
         };
@@ -44,7 +44,7 @@ impl Policy {
 
     /// How many of the first local segments are beyond the local retention. If the active one is among them, it has to be
     /// rolled.
-    pub fn beyond_local_retention(&self, segments: &[SegmentMeta], now: Timestamp) -> usize {
+    pub(crate) fn beyond_local_retention(&self, segments: &[SegmentMeta], now: Timestamp) -> usize {
         let Retention { ms, bytes } = self.local_retention;
         let mut rest: u64 = segments.iter().map(|segment| segment.size).sum();
         let is_beyond = |segment: &&SegmentMeta| {
@@ -59,7 +59,7 @@ impl Policy {
 
 /// How far the records that are only in the tier have expired.
 #[derive(Clone, Debug)]
-pub struct RemoteExpiry {
+pub(crate) struct RemoteExpiry {
     /// Everything below this offset has.
     pub start: Offset,
     /// The span in which the retention ends, with the limits for its segment alone. `None` if all spans have expired.
@@ -68,7 +68,7 @@ pub struct RemoteExpiry {
 
 /// Apply `retention` to the whole segments with the offsets from `start` to `local_start`. The local segments have
 /// `local_bytes`. As in a local log, the records before the start in the first segment count towards the size.
-pub fn remote_expiry(
+pub(crate) fn remote_expiry(
     retention: &Retention,
     (segments, history): (&RemoteSegments, &LeaderEpochs),
     (start, local_start): (Offset, Offset),

@@ -109,7 +109,7 @@ impl SegmentState {
     }
 
     /// Whether `next` may follow (`RemoteLogSegmentState.isValidTransition`).
-    pub fn may_become(self, next: Self) -> bool {
+    pub(crate) fn may_become(self, next: Self) -> bool {
         self < next && (next != Self::DeleteFinished || self == Self::DeleteStarted)
     }
 }

@@ -168,7 +168,7 @@ impl RemoteSegment {
     /// After an unclean election, the log may have other records at the same offsets.
     ///
     /// A history that was rebuilt from the local segments says nothing about earlier offsets, and so contradicts nothing.
-    pub fn agrees_until(&self, history: &LeaderEpochs, from: Offset) -> Offset {
+    pub(crate) fn agrees_until(&self, history: &LeaderEpochs, from: Offset) -> Offset {
         let next_change = |entries: &[EpochEntry], at: Offset| {
             let above = entries.partition_point(|entry| entry.start_offset <= at);
             entries.get(above).map_or(self.end, |e| e.start_offset)
@@ -185,7 +185,7 @@ impl RemoteSegment {
     }
 
     /// An estimate of the size of its records between two of its offsets. Exact for the whole segment.
-    pub fn bytes_between(&self, from: Offset, to: Offset) -> u64 {
+    pub(crate) fn bytes_between(&self, from: Offset, to: Offset) -> u64 {
         let count = |from: Offset, to: Offset| (to.0 - from.0).max(0).unsigned_abs();
         let part = count(from.max(self.start), to.min(self.end));
         u64::from(self.size) * part / count(self.start, self.end).max(1)

@@ -12,7 +12,7 @@ use ottla_storage::platform;
 use crate::object_key::is_plain;
 use crate::settings::Location;
 
-pub mod directory;
+pub(crate) mod directory;
 pub mod s3;
 
 pub use s3::options::S3Options;

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 
 use crate::catalog::{Catalog, RemoteSegments};
 use crate::chunk_cache::ChunkCache;
-pub use crate::counters::Counters;
+pub(crate) use crate::counters::Counters;
 use crate::host::Clock;
 use crate::open_segments::OpenSegments;
 use crate::segment::PartitionId;

@@ -53,13 +53,13 @@ use login::Login;
 use routes::route;
 use token::Token;
 
-pub mod access;
-pub mod connections;
-pub mod console;
-pub mod html;
-pub mod login;
+pub(crate) mod access;
+pub(crate) mod connections;
+pub(crate) mod console;
+pub(crate) mod html;
+pub(crate) mod login;
 mod routes;
-pub mod short_pages;
+pub(crate) mod short_pages;
 mod token;
 
 pub use routes::paths;
@@ -323,12 +323,12 @@ async fn serve_requests(
 }
 
 /// Whether the page at `path` has records or their schemas.
-pub fn shows_records(path: &str) -> bool {
+pub(crate) fn shows_records(path: &str) -> bool {
     topic_of_records(path).is_some() || path.starts_with("/schemas/")
 }
 
 /// The topic whose records are at `path`, as it is written there.
-pub fn topic_of_records(path: &str) -> Option<&str> {
+pub(crate) fn topic_of_records(path: &str) -> Option<&str> {
     path.strip_prefix("/topics/")?.strip_suffix("/records")
 }
 

@@ -50,7 +50,7 @@ pub struct Batch<'a> {
 
 impl Batch<'_> {
     /// Whether compaction has removed some of its records.
-    pub fn is_thinned(&self) -> bool {
+    pub(crate) fn is_thinned(&self) -> bool {
         self.header.records_count() <= self.header.last_offset_delta()
     }
 }

@@ -70,7 +70,7 @@ impl Defaults {
     }
 
     /// -1 for the default, if neither cluster tells a number.
-    pub fn replicas_for(&self, topic: &SourceTopic) -> i16 {
+    pub(crate) fn replicas_for(&self, topic: &SourceTopic) -> i16 {
         let possible = topic
             .settings
             .replicas
@@ -81,7 +81,7 @@ impl Defaults {
     }
 
     /// What a new mirror gets besides the configs that follow the source.
-    pub fn first_configs(&self, topic: &SourceTopic, replicas: i16) -> Configs {
+    pub(crate) fn first_configs(&self, topic: &SourceTopic, replicas: i16) -> Configs {
         let (there, here) = (&topic.settings.configs, &self.settings.configs);
         let mut configs = there.clone();
         configs.retain(|key, text| {

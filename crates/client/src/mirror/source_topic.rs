@@ -36,7 +36,7 @@ const COPIED: [(&str, Option<&str>); 11] = [
 const UNTOLD: &str = "To copy only its records, use `ottla mirror start --without-configs`";
 /// Partitions that one request creates. A controller takes 10,000 records at a time, and larger topics grow in steps.
 pub const PARTITIONS_PER_REQUEST: usize = 5000;
-pub const TOPICS_PER_REQUEST: usize = 100;
+pub(crate) const TOPICS_PER_REQUEST: usize = 100;
 
 #[derive(Clone, Debug)]
 pub struct SourceTopic {

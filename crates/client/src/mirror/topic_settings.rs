@@ -11,7 +11,7 @@ use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use crate::configs::value;
 
 /// Before Kafka 3.6, this one config limits timestamps in both directions.
-pub const MAX_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
+pub(crate) const MAX_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 
 pub type Configs = BTreeMap<String, String>;
 

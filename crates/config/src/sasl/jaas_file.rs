@@ -20,7 +20,7 @@ use super::jaas::{JaasError, LoginModule, Token, Tokens};
 use crate::{Password, SystemProperties};
 
 /// The system property with the path of the file.
-pub const PROPERTY: &str = "java.security.auth.login.config";
+pub(crate) const PROPERTY: &str = "java.security.auth.login.config";
 
 /// Why a JAAS file is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -15,7 +15,8 @@ use crate::{BrokerConfig, Password, SaslMechanism, StoreConfig, key_name};
 const PLAIN_HANDLER: &str =
     "io.strimzi.kafka.oauth.server.plain.JaasServerOauthOverPlainValidatorCallbackHandler";
 pub const LOGIN_HANDLER: &str = "io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler";
-pub const PRINCIPAL_BUILDER: &str = "io.strimzi.kafka.oauth.server.OAuthKafkaPrincipalBuilder";
+pub(crate) const PRINCIPAL_BUILDER: &str =
+    "io.strimzi.kafka.oauth.server.OAuthKafkaPrincipalBuilder";
 
 /// Whether this is one of Strimzi's classes that are built in.
 pub fn is_built_in(class: &str) -> bool {

@@ -153,7 +153,7 @@ impl BrokerHeartbeatManager {
     }
 
     /// The controller becomes active: forget all sessions, and begin a session for each broker that is not fenced.
-    pub fn activate(&self, cluster: &ClusterImage, now: Duration) {
+    pub(crate) fn activate(&self, cluster: &ClusterImage, now: Duration) {
         self.liveness().activate(now);
         let mut sessions = lock(&self.sessions);
         sessions.clear();

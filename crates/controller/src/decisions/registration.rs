@@ -212,7 +212,7 @@ impl Controller<'_> {
 
     /// Unfence a registered broker, which becomes the leader of every partition without a leader for which it is
     /// eligible.
-    pub fn unfence_broker(&self, broker_id: BrokerId) -> Decision<()> {
+    pub(crate) fn unfence_broker(&self, broker_id: BrokerId) -> Decision<()> {
         let Some(broker) = self
             .image
             .cluster
@@ -231,7 +231,7 @@ impl Controller<'_> {
 
     /// Complete the recovery of the partitions led by `broker_id` after an unclean election. With a single replica
     /// there is nothing else to recover.
-    pub fn complete_leader_recovery(&self, broker_id: BrokerId) -> Decision<()> {
+    pub(crate) fn complete_leader_recovery(&self, broker_id: BrokerId) -> Decision<()> {
         let mut records = Vec::new();
         for topic in self.image.topics.iter() {
             let recovering = topic.partitions().filter(|(_, partition)| {

@@ -37,7 +37,7 @@ impl Leadership {
     };
 
     /// What the node `own` knows.
-    pub fn from_state(
+    pub(crate) fn from_state(
         own: BrokerId,
         state: &State,
         applied: &Applied,

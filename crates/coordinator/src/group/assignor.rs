@@ -5,10 +5,11 @@
 
 mod group_spec;
 mod range;
-pub mod simple;
+pub(crate) mod simple;
 mod uniform;
 
 use std::collections::{BTreeMap, BTreeSet};
+#[cfg(test)]
 use std::sync::Arc;
 
 use ottla_protocol::ids::TopicId;
@@ -16,7 +17,7 @@ use ottla_protocol::ids::TopicId;
 pub(super) use self::group_spec::GroupSpec;
 
 /// Partitions by topic; topics without assigned partitions are left out.
-pub type Assignment = BTreeMap<TopicId, BTreeSet<i32>>;
+pub(super) type Assignment = BTreeMap<TopicId, BTreeSet<i32>>;
 
 /// Number of partitions in all topics.
 pub(super) fn partition_count(assignment: &Assignment) -> usize {
@@ -25,7 +26,8 @@ pub(super) fn partition_count(assignment: &Assignment) -> usize {
 
 /// The assignor's view of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AssignorMember {
+#[cfg(test)]
+pub(super) struct AssignorMember {
     /// The existing topics that the member subscribes to.
     pub topics: BTreeSet<TopicId>,
     /// Its previous target assignment.
@@ -33,11 +35,12 @@ pub struct AssignorMember {
 }
 
 /// Members by id.
-pub type AssignorMembers = BTreeMap<Arc<str>, AssignorMember>;
+#[cfg(test)]
+pub(super) type AssignorMembers = BTreeMap<Arc<str>, AssignorMember>;
 
 /// The supported assignors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Assignor {
+pub(super) enum Assignor {
     /// Balances the number of partitions per member, moving as few partitions as possible.
     Uniform,
     /// Assigns each member a contiguous range of every topic, so that equal partition indexes of different topics are
@@ -47,10 +50,10 @@ pub enum Assignor {
 
 impl Assignor {
     /// All assignors, the default first.
-    pub const ALL: [Self; 2] = [Self::Uniform, Self::Range];
+    pub(super) const ALL: [Self; 2] = [Self::Uniform, Self::Range];
 
     /// The assignor with this name.
-    pub fn by_name(name: &str) -> Option<Self> {
+    pub(super) fn by_name(name: &str) -> Option<Self> {
         Self::ALL
             .into_iter()
             .find(|assignor| assignor.name() == name)
@@ -72,7 +75,7 @@ impl Assignor {
     }
 
     /// The name that clients use in `server_assignor`.
-    pub fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
             Self::Range => "range",
@@ -80,7 +83,8 @@ impl Assignor {
     }
 
     /// Assign every partition of a subscribed topic to one of its subscribers.
-    pub fn assign(
+    #[cfg(test)]
+    pub(super) fn assign(
         self,
         members: &AssignorMembers,
         sizes: &BTreeMap<TopicId, i32>,

@@ -64,7 +64,7 @@ pub fn subscribed_topics(mut metadata: &[u8]) -> Option<BTreeSet<String>> {
 }
 
 /// The version of a subscription, which is also used for the assignment.
-pub fn subscription_version(mut metadata: &[u8]) -> Option<i16> {
+pub(crate) fn subscription_version(mut metadata: &[u8]) -> Option<i16> {
     version(&mut metadata)
 }
 

@@ -22,7 +22,7 @@ use ottla_protocol::messages::offset_fetch_response::{
 };
 use ottla_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TopicName};
 
-pub use super::committed_offset::CommittedOffset;
+pub(super) use super::committed_offset::CommittedOffset;
 use super::config::GroupConfig;
 use super::open_transactions::OpenTransactions;
 use super::outdated_offsets::{outdated_in, without_outdated};
@@ -63,7 +63,7 @@ impl<'a> NewOffset<'a> {
 }
 
 /// Offsets by topic and partition.
-pub type TopicOffsets = BTreeMap<Arc<str>, BTreeMap<i32, CommittedOffset>>;
+pub(super) type TopicOffsets = BTreeMap<Arc<str>, BTreeMap<i32, CommittedOffset>>;
 
 /// The committed offsets of all groups in a shard.
 #[derive(Debug, Default, PartialEq)]
@@ -141,7 +141,7 @@ impl Offsets {
     }
 
     /// Whether an open transaction has committed an offset for the group.
-    pub fn has_open_transaction(&self, group: &str) -> bool {
+    pub(crate) fn has_open_transaction(&self, group: &str) -> bool {
         self.open.partitions(group).next().is_some()
     }
 
@@ -198,7 +198,7 @@ impl Offsets {
     }
 
     /// Apply a tombstone from the log, which also deletes pending offsets of open transactions.
-    pub fn replay_tombstone(&mut self, key: &OffsetCommitKey) {
+    pub(crate) fn replay_tombstone(&mut self, key: &OffsetCommitKey) {
         self.bytes -= remove(&mut self.by_group, key);
         let at = (&*key.group, &*key.topic, key.partition);
         for producer in Vec::from_iter(self.open.producers(at)) {
@@ -213,7 +213,7 @@ impl Offsets {
     }
 
     /// Apply a transaction marker from the log.
-    pub fn replay_end_transaction(&mut self, producer_id: ProducerId, committed: bool) {
+    pub(crate) fn replay_end_transaction(&mut self, producer_id: ProducerId, committed: bool) {
         let Some(groups) = self.pending.remove(&producer_id.0) else {
             return;
         };

@@ -168,7 +168,7 @@ impl GroupRecord {
     }
 
     /// The share group that the record belongs to, and whether it is a tombstone; `None` for other groups and offsets.
-    pub fn share_group(&self) -> Option<(&str, bool)> {
+    pub(crate) fn share_group(&self) -> Option<(&str, bool)> {
         match self {
             Self::ShareGroupMemberMetadata(key, value) => Some((&key.group_id, value.is_none())),
             Self::ShareGroupMetadata(key, value) => Some((&key.group_id, value.is_none())),
@@ -189,7 +189,7 @@ impl GroupRecord {
     }
 
     /// The consumer group that the record belongs to, and whether it is a tombstone; `None` for other groups and offsets.
-    pub fn consumer_group(&self) -> Option<(&str, bool)> {
+    pub(crate) fn consumer_group(&self) -> Option<(&str, bool)> {
         match self {
             Self::ConsumerGroupMetadata(key, value) => Some((&key.group_id, value.is_none())),
             Self::ConsumerGroupPartitionMetadata(key, value) => {

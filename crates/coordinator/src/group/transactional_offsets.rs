@@ -143,7 +143,7 @@ fn transactional_response(response: &OffsetCommitResponse) -> TxnOffsetCommitRes
 }
 
 /// A TxnOffsetCommit response with the same error for every partition.
-pub fn error_response(
+pub(crate) fn error_response(
     request: &TxnOffsetCommitRequest,
     error: ResponseError,
 ) -> TxnOffsetCommitResponse {

@@ -15,7 +15,7 @@ use crate::group::partition_for;
 use crate::shard::Shard;
 
 /// The shards of the current topic, if it exists.
-pub struct CurrentRuntime<S: Shard> {
+pub(crate) struct CurrentRuntime<S: Shard> {
     /// Name of the topic.
     topic: &'static str,
     partitions: Arc<PartitionManager>,
@@ -25,7 +25,7 @@ pub struct CurrentRuntime<S: Shard> {
 
 impl<S: Shard> CurrentRuntime<S> {
     /// Create a runtime without shards for the topic with this name.
-    pub fn new(topic: &'static str, partitions: Arc<PartitionManager>) -> Self {
+    pub(crate) fn new(topic: &'static str, partitions: Arc<PartitionManager>) -> Self {
         Self {
             topic,
             partitions,
@@ -36,7 +36,7 @@ impl<S: Shard> CurrentRuntime<S> {
 
     /// Start and stop shards to match the current roles of this broker. If the topic is new, `create` creates its
     /// runtime. Shards of a deleted topic are stopped, even if there is a new topic with the same name.
-    pub fn follow(&self, create: impl FnOnce(&Topic) -> CoordinatorRuntime<S>) {
+    pub(crate) fn follow(&self, create: impl FnOnce(&Topic) -> CoordinatorRuntime<S>) {
         let _updating = lock(&self.updating);
         let topic = self.partitions.topic(self.topic);
         let current = self.current.load_full();
@@ -60,7 +60,7 @@ impl<S: Shard> CurrentRuntime<S> {
 
     /// The broker that coordinates `key` according to `image`: the leader of its partition. `None` if the partition has no
     /// leader, or if this broker leads it but cannot serve it.
-    pub fn coordinator_of(&self, image: &MetadataImage, key: &str) -> Option<BrokerId> {
+    pub(crate) fn coordinator_of(&self, image: &MetadataImage, key: &str) -> Option<BrokerId> {
         let current = self.current.load();
         let (topic, shards) = current.as_deref()?;
         let shard = partition_for(key, shards.shard_count());
@@ -70,7 +70,7 @@ impl<S: Shard> CurrentRuntime<S> {
     }
 
     /// The shards of the current topic.
-    pub fn active(&self) -> Option<Arc<CoordinatorRuntime<S>>> {
+    pub(crate) fn active(&self) -> Option<Arc<CoordinatorRuntime<S>>> {
         let current = self.current.load();
         current.as_deref().map(|(_, shards)| Arc::clone(shards))
     }

@@ -10,7 +10,7 @@ type Rank = (i16, i8);
 /// The state of the batches after `changes` are applied to `current`, without the offsets below `start_offset`; -1 keeps
 /// them all. For each offset the highest delivery count wins, then the highest delivery state. The result is in order and
 /// has the fewest batches possible.
-pub fn combine(
+pub(crate) fn combine(
     current: &[StateBatch],
     changes: &[StateBatch],
     start_offset: i64,

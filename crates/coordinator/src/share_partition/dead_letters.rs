@@ -37,7 +37,7 @@ impl Cause {
 
 /// Consecutive records that the group has given up for the same reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DeadLetters {
+pub(crate) struct DeadLetters {
     /// Offset of the first record.
     pub first: i64,
     /// Offset of the last record.

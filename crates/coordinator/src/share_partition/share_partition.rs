@@ -122,7 +122,7 @@ impl SharePartition {
     }
 
     /// Write the start offset, so that a restart does not choose another one.
-    pub fn write_start(&mut self) {
+    pub(crate) fn write_start(&mut self) {
         self.is_start_new = true;
     }
 
@@ -137,7 +137,7 @@ impl SharePartition {
     }
 
     /// Whether a record that was delivered before can be acquired again.
-    pub fn has_available(&mut self) -> bool {
+    pub(crate) fn has_available(&mut self) -> bool {
         self.records.first_available().is_some()
     }
 
@@ -147,12 +147,12 @@ impl SharePartition {
     }
 
     /// Number of groups of records with the same state.
-    pub fn in_flight_batches(&self) -> usize {
+    pub(crate) fn in_flight_batches(&self) -> usize {
         self.records.runs()
     }
 
     /// When the next lock may time out.
-    pub fn next_timeout(&self) -> Option<Duration> {
+    pub(crate) fn next_timeout(&self) -> Option<Duration> {
         self.next_timeout
     }
 

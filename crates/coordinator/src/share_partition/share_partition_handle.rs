@@ -23,7 +23,7 @@ pub(super) type Written = oneshot::Receiver<Result<(), ResponseError>>;
 
 /// A [`SharePartition`] behind its lock, with the members and acknowledgements that wait for it.
 #[derive(Debug)]
-pub struct SharePartitionHandle {
+pub(super) struct SharePartitionHandle {
     pub(super) key: SharePartitionKey,
     /// The epoch of the partition's leader when the state was read.
     pub(super) leader_epoch: LeaderEpoch,

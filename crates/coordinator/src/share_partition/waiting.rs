@@ -11,7 +11,7 @@ use ottla_storage::lock::lock;
 
 /// The requests that wait for records of a share partition.
 #[derive(Debug, Default)]
-pub struct WaitingMembers(Mutex<Queue>);
+pub(super) struct WaitingMembers(Mutex<Queue>);
 
 #[derive(Debug, Default)]
 struct Queue {
@@ -24,7 +24,7 @@ struct Queue {
 impl WaitingMembers {
     /// Wake `wakeup` when records may be available. The caller must look again afterwards, because changes before this
     /// call do not wake it. [`Self::leave`] must follow.
-    pub fn join(&self, wakeup: &Arc<Wakeup>, log: &Waiters) {
+    pub(super) fn join(&self, wakeup: &Arc<Wakeup>, log: &Waiters) {
         let mut queue = lock(&self.0);
         let me = Arc::downgrade(wakeup);
         // It may have joined before.
@@ -37,7 +37,7 @@ impl WaitingMembers {
     }
 
     /// Stop waiting. If there is no other watcher, the next member looks for records.
-    pub fn leave(&self, wakeup: &Arc<Wakeup>) {
+    pub(super) fn leave(&self, wakeup: &Arc<Wakeup>) {
         let mut queue = lock(&self.0);
         let me = Arc::downgrade(wakeup);
         if queue.watcher.ptr_eq(&me) {
@@ -49,7 +49,7 @@ impl WaitingMembers {
     }
 
     /// Wake the member that has waited longest.
-    pub fn wake_next(&self) {
+    pub(crate) fn wake_next(&self) {
         lock(&self.0).wake_next(&Weak::new());
     }
 }

@@ -38,7 +38,7 @@ use crate::group::partition_for;
 use crate::runtime::{CoordinatorRuntime, CurrentRuntime, ShardContext};
 
 /// The feature that determines which transaction protocol producers may use (KIP-890).
-pub const TRANSACTION_VERSION: &str = "transaction.version";
+pub(crate) const TRANSACTION_VERSION: &str = "transaction.version";
 
 /// The parts of the broker that the coordinator uses.
 #[derive(Clone)]

@@ -60,7 +60,7 @@ pub struct Marker {
 
 impl Marker {
     /// The marker of a transaction whose coordinator has this epoch.
-    pub fn from_markers(markers: &Markers, coordinator_epoch: i32) -> Self {
+    pub(crate) fn from_markers(markers: &Markers, coordinator_epoch: i32) -> Self {
         Self {
             id: markers.producer.id,
             epoch: markers.producer.epoch,

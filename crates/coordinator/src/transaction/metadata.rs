@@ -54,7 +54,7 @@ pub struct TransactionMetadata {
 }
 
 /// Whether this is the last epoch that can start a transaction: the one after it is reserved for fencing.
-pub fn is_exhausted(epoch: ProducerEpoch) -> bool {
+pub(crate) fn is_exhausted(epoch: ProducerEpoch) -> bool {
     epoch.0 >= i16::MAX - 1
 }
 
@@ -77,7 +77,7 @@ impl TransactionMetadata {
     }
 
     /// Whether the current epoch is the last one that can start a transaction.
-    pub fn is_epoch_exhausted(&self) -> bool {
+    pub(crate) fn is_epoch_exhausted(&self) -> bool {
         is_exhausted(self.producer_epoch)
     }
 
@@ -132,7 +132,7 @@ impl TransactionMetadata {
     }
 
     /// Initialize a producer with a new producer id, because its epochs are exhausted.
-    pub fn rotate(
+    pub(crate) fn rotate(
         &self,
         producer_id: ProducerId,
         timeout_ms: i32,
@@ -223,7 +223,7 @@ impl TransactionMetadata {
     }
 
     /// The producer id and epoch for the next transaction. The producer may learn them before the markers are written.
-    pub fn next_producer(&self) -> (ProducerId, ProducerEpoch) {
+    pub(crate) fn next_producer(&self) -> (ProducerId, ProducerEpoch) {
         let switches_producer_id = self.state.is_prepared()
             && self.client_version >= EPOCH_BUMP_LEVEL
             && self.next_producer_id != ProducerId::NONE;

@@ -11,7 +11,7 @@ use ottla_telemetry::events::words::counted;
 use ottla_telemetry::problem::argument;
 use ottla_telemetry::problem::{ANY_PRINCIPAL, Kind, Problem, Severity, Subject, Text};
 
-pub fn kind(failing: &Failing) -> Kind {
+pub(super) fn kind(failing: &Failing) -> Kind {
     let work = failing.answer.map(|(api, _)| Work::from_api(api));
     match failing.cause {
         Cause::TooLarge => Kind::RecordsTooLarge,
@@ -36,13 +36,13 @@ pub fn kind(failing: &Failing) -> Kind {
 }
 
 /// The note for a refusal that is not lasting.
-pub fn note(failing: &Failing) -> Problem {
+pub(super) fn note(failing: &Failing) -> Problem {
     let note = with_text(failing, requests(failing) + " have failed recently");
     note.with_severity(Severity::Note)
 }
 
 /// The problem. Its text is the same on all nodes that refuse the client, so that it becomes one line.
-pub fn problem(failing: &Failing) -> Problem {
+pub(super) fn problem(failing: &Failing) -> Problem {
     with_text(failing, text(failing))
 }
 

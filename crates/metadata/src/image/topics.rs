@@ -395,7 +395,7 @@ impl TopicsImage {
     }
 
     /// The partitions that `record` changes: those of its topic, or of all, that have eligible leader replicas.
-    pub fn cleared_by(&self, record: &ClearElrRecord) -> Vec<(TopicId, PartitionIndex)> {
+    pub(crate) fn cleared_by(&self, record: &ClearElrRecord) -> Vec<(TopicId, PartitionIndex)> {
         let topics: Vec<&TopicImage> = match record.topic_name.as_str() {
             "" => self.iter().collect(),
             name => self.by_name(name).into_iter().collect(),

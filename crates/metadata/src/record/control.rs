@@ -144,7 +144,7 @@ impl ControlRecord {
     }
 
     /// A snapshot header, with the timestamp of the last included record.
-    pub fn snapshot_header(last_contained: Timestamp) -> Self {
+    pub(crate) fn snapshot_header(last_contained: Timestamp) -> Self {
         Self::SnapshotHeader(SnapshotHeaderRecord {
             version: 0,
             last_contained_log_timestamp: last_contained.0,
@@ -152,7 +152,7 @@ impl ControlRecord {
     }
 
     /// A snapshot footer.
-    pub fn snapshot_footer() -> Self {
+    pub(crate) fn snapshot_footer() -> Self {
         Self::SnapshotFooter(SnapshotFooterRecord::default())
     }
 
@@ -165,7 +165,7 @@ impl ControlRecord {
     }
 
     /// The record type, which is stored in the key.
-    pub fn control_type(&self) -> ControlType {
+    pub(crate) fn control_type(&self) -> ControlType {
         match self {
             Self::LeaderChange(_) => ControlType::LeaderChange,
             Self::SnapshotHeader(_) => ControlType::SnapshotHeader,

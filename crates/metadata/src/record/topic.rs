@@ -10,7 +10,7 @@ pub const NO_LEADER: BrokerId = BrokerId(-1);
 /// other value, even the current leader, also bumps the leader epoch.
 pub const NO_LEADER_CHANGE: BrokerId = BrokerId(-2);
 /// Value of [`PartitionChangeRecord::leader_recovery_state`] if it does not change (`LeaderRecoveryState.NO_CHANGE`).
-pub const NO_RECOVERY_STATE_CHANGE: i8 = -1;
+pub(crate) const NO_RECOVERY_STATE_CHANGE: i8 = -1;
 
 /// Directory of a replica that was created before directories had ids (`DirectoryId.MIGRATING`).
 pub const DIRECTORY_MIGRATING: Uuid = Uuid::nil();

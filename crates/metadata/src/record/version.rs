@@ -30,8 +30,6 @@ impl MetadataVersion {
     pub const MINIMUM: Self = Self(7);
     /// SCRAM credentials.
     pub const IBP_3_5_IV2: Self = Self(11);
-    /// Metadata transactions.
-    pub const IBP_3_6_IV1: Self = Self(13);
     /// Delegation tokens.
     pub const IBP_3_6_IV2: Self = Self(14);
     /// Controller registrations.
@@ -52,8 +50,6 @@ impl MetadataVersion {
     pub const IBP_4_1_IV0: Self = Self(26);
     /// The level that Kafka 4.1 finalizes.
     pub const IBP_4_1_IV1: Self = Self(27);
-    /// The level that Kafka 4.2 finalizes.
-    pub const IBP_4_2_IV1: Self = Self(29);
     /// The level that Kafka 4.3 finalizes, with cordoned log directories.
     pub const IBP_4_3_IV0: Self = Self(30);
     /// ACLs for networks.

@@ -6,7 +6,7 @@ use crate::foreign_protocol::ForeignProtocol;
 
 /// Why reading requests from a connection failed.
 #[derive(Debug, thiserror::Error)]
-pub enum FrameError {
+pub(crate) enum FrameError {
     /// The length field is negative or above `socket.request.max.bytes`.
     #[error("frame of {length} bytes, where 1 to {max} are allowed (socket.request.max.bytes)")]
     Length {

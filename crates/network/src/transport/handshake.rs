@@ -35,7 +35,7 @@ const HELLO_PAUSE: Duration = Duration::from_millis(2);
 
 /// Why a handshake failed. The messages say what to change.
 #[derive(Debug, thiserror::Error)]
-pub enum HandshakeError {
+pub(crate) enum HandshakeError {
     /// The client does not use TLS.
     #[error(
         "the client does not use TLS, but this is a TLS listener: set security.protocol=SSL (or SASL_SSL) in the client; \
@@ -93,7 +93,7 @@ fn lacking(incompatibility: &PeerIncompatible) -> &'static str {
 
 impl HandshakeError {
     /// Whether the client merely went away, as port scanners and health checks do.
-    pub fn is_lost_connection(&self) -> bool {
+    pub(crate) fn is_lost_connection(&self) -> bool {
         matches!(self, Self::Io(_))
     }
 
@@ -114,7 +114,7 @@ impl HandshakeError {
     }
 
     /// Whose certificate has failed, and why. The reason names no principal.
-    pub fn obstacle(&self) -> Option<(Obstacle, String)> {
+    pub(crate) fn obstacle(&self) -> Option<(Obstacle, String)> {
         let of_caller = |reason: &dyn std::fmt::Display| {
             Some((Obstacle::CertificateOfCaller, format!("it {reason}")))
         };
@@ -166,7 +166,7 @@ impl HandshakeError {
 
 /// A handshake that failed, with the socket if that is still open.
 #[derive(Debug)]
-pub struct FailedHandshake {
+pub(crate) struct FailedHandshake {
     /// The reason.
     pub error: HandshakeError,
     socket: Option<TcpStream>,
@@ -183,7 +183,7 @@ impl FailedHandshake {
     }
 
     /// Tell the client, and close the connection.
-    pub async fn close(self) {
+    pub(crate) async fn close(self) {
         if let Some(socket) = self.socket {
             linger::close(&socket, self.error.answer()).await;
         }
@@ -195,7 +195,7 @@ impl FailedHandshake {
 ///
 /// # Errors
 /// See [`HandshakeError`].
-pub async fn accept(
+pub(crate) async fn accept(
     socket: TcpStream,
     context: &SslContext,
     limit: Duration,

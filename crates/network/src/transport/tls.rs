@@ -32,7 +32,7 @@ use support::KernelTls;
 
 mod control;
 mod keys;
-pub mod record_writer;
+pub(crate) mod record_writer;
 pub mod records;
 pub mod session;
 pub mod support;
@@ -141,7 +141,7 @@ impl TlsStream {
     }
 
     /// The position of the content in a record for [`Self::seal`], and the length of a full record.
-    pub fn record_layout(&self) -> (usize, usize) {
+    pub(crate) fn record_layout(&self) -> (usize, usize) {
         let writer = self.writer();
         writer.map_or((0, 0), |writer| {
             (writer.content_at(), writer.full_record_bytes())
@@ -152,7 +152,7 @@ impl TlsStream {
     ///
     /// # Errors
     /// Fails when the kernel encrypts.
-    pub fn seal(&self, record: &mut [u8], length: usize) -> io::Result<usize> {
+    pub(crate) fn seal(&self, record: &mut [u8], length: usize) -> io::Result<usize> {
         let writer = self.writer().ok_or(io::ErrorKind::Unsupported);
         self.has_unsent.store(true, Relaxed);
         writer?.seal(record, length, ContentType::ApplicationData)
@@ -164,6 +164,7 @@ impl TlsStream {
     }
 
     /// Encrypt and send `bytes`, which fit into a record, without waiting.
+    #[cfg(test)]
     pub(super) fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         self.send_record(ContentType::ApplicationData, bytes)?;
         Ok(bytes.len())
@@ -199,7 +200,7 @@ impl TlsStream {
     }
 
     /// Count `bytes` that were sent. A key must not encrypt more than its cipher allows.
-    pub fn count_sent(&self, bytes: usize) {
+    pub(crate) fn count_sent(&self, bytes: usize) {
         self.sent.fetch_add(bytes as u64, Relaxed);
     }
 

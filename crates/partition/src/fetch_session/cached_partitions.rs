@@ -174,7 +174,7 @@ impl CachedPartitions {
     }
 
     /// Whether topics are identified by id.
-    pub fn uses_topic_ids(&self) -> bool {
+    pub(crate) fn uses_topic_ids(&self) -> bool {
         self.uses_topic_ids
     }
 

@@ -28,7 +28,7 @@ impl LeaderState {
     }
 
     /// Whether the committed ISR has `min.insync.replicas` members, so that records with acks=all can be appended.
-    pub fn has_min_isr(&self, min_isr: usize) -> bool {
+    pub(crate) fn has_min_isr(&self, min_isr: usize) -> bool {
         self.isr.committed().len() >= self.effective_min_isr(min_isr)
     }
 
@@ -44,7 +44,11 @@ impl LeaderState {
     ///
     /// # Errors
     /// REQUEST_TIMED_OUT if a replica is missing records, NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR is too small.
-    pub fn check_committed(&self, upto: Offset, min_isr: usize) -> Result<(), ResponseError> {
+    pub(crate) fn check_committed(
+        &self,
+        upto: Offset,
+        min_isr: usize,
+    ) -> Result<(), ResponseError> {
         if self.high_watermark < upto {
             return Err(ResponseError::RequestTimedOut);
         }

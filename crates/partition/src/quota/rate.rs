@@ -28,7 +28,7 @@ impl Windows {
     }
 
     /// Length of all windows except the current one, seconds. What is allowed in that time can be used at once.
-    pub fn complete_seconds(&self) -> f64 {
+    pub(crate) fn complete_seconds(&self) -> f64 {
         f64::from(self.count - 1) * self.size_ms as f64 / 1000.0
     }
 }
@@ -72,7 +72,7 @@ impl Rate {
     }
 
     /// As [`Self::measure`], but the time before the first value does not count (`SimpleRate`).
-    pub fn measure_elapsed(&mut self, windows: &Windows, now_ms: i64) -> f64 {
+    pub(crate) fn measure_elapsed(&mut self, windows: &Windows, now_ms: i64) -> f64 {
         self.purge(windows, now_ms);
         let oldest = self.samples.iter().map(|sample| sample.start_ms).min();
         let elapsed = (now_ms - oldest.unwrap_or(now_ms)).max(windows.size_ms);
@@ -80,7 +80,7 @@ impl Rate {
     }
 
     /// The average of the recorded values; 0 if there are none.
-    pub fn average(&mut self, windows: &Windows, now_ms: i64) -> f64 {
+    pub(crate) fn average(&mut self, windows: &Windows, now_ms: i64) -> f64 {
         self.purge(windows, now_ms);
         let values: u64 = self.samples.iter().map(|sample| sample.values).sum();
         match values {

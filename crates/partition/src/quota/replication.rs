@@ -45,7 +45,7 @@ impl ReplicationQuota {
     }
 
     /// Allow this many bytes per second.
-    pub fn set_limit(&self, bytes: i64) {
+    pub(crate) fn set_limit(&self, bytes: i64) {
         self.limit.store(bytes, Ordering::Relaxed);
     }
 
@@ -60,7 +60,7 @@ impl ReplicationQuota {
     }
 
     /// Whether replicas that are not in sync have to wait.
-    pub fn is_exceeded(&self, now: Duration) -> bool {
+    pub(crate) fn is_exceeded(&self, now: Duration) -> bool {
         let is_exceeded =
             self.is_limited() && self.byte_rate(now) > self.limit.load(Ordering::Relaxed) as f64;
         if is_exceeded {

@@ -10,7 +10,7 @@ const PURGE_INTERVAL_MS: i64 = 60_000;
 
 /// Sensors by entity. Times are milliseconds of any monotonic clock.
 #[derive(Debug)]
-pub struct Sensors<K, S> {
+pub(super) struct Sensors<K, S> {
     used: HashMap<K, Used<S>>,
     max: usize,
     purged_ms: i64,
@@ -24,7 +24,7 @@ struct Used<S> {
 
 impl<K: Clone + Eq + Hash, S> Sensors<K, S> {
     /// No sensors yet, and never more than `max`.
-    pub fn new(max: usize) -> Self {
+    pub(super) fn new(max: usize) -> Self {
         Self {
             used: HashMap::new(),
             max: max.max(1),
@@ -34,7 +34,7 @@ impl<K: Clone + Eq + Hash, S> Sensors<K, S> {
 
     /// Returns the sensor of `key`, or creates it with `make`. If the limit is reached, the least recently used sensors
     /// are removed.
-    pub fn get(&mut self, key: &K, now_ms: i64, make: impl FnOnce() -> S) -> &mut S {
+    pub(super) fn get(&mut self, key: &K, now_ms: i64, make: impl FnOnce() -> S) -> &mut S {
         if !self.used.contains_key(key) {
             self.make_room(now_ms);
         }
@@ -47,19 +47,19 @@ impl<K: Clone + Eq + Hash, S> Sensors<K, S> {
     }
 
     /// Removes all sensors except those for which `keep` returns true.
-    pub fn retain(&mut self, keep: impl Fn(&K) -> bool) {
+    pub(super) fn retain(&mut self, keep: impl Fn(&K) -> bool) {
         self.used.retain(|key, _| keep(key));
     }
 
     /// Removes sensors that were not used for an hour.
-    pub fn purge(&mut self, now_ms: i64) {
+    pub(crate) fn purge(&mut self, now_ms: i64) {
         self.purged_ms = now_ms;
         self.used
             .retain(|_, used| now_ms - used.last_ms < EXPIRY_MS);
     }
 
     /// All sensors.
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = (&K, &mut S)> {
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&K, &mut S)> {
         self.used
             .iter_mut()
             .map(|(key, used)| (key, &mut used.sensor))

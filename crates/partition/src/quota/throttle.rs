@@ -16,7 +16,7 @@ pub fn rate_throttle_ms(value: f64, bound: f64, window_ms: i64) -> i32 {
 
 /// The time until a token bucket with a negative balance is refilled to zero, at `bound` tokens per second
 /// (`ControllerMutationQuotaManager.throttleTimeMs`). 0 if the balance is not negative.
-pub fn bucket_throttle_ms(tokens: f64, bound: f64) -> i32 {
+pub(crate) fn bucket_throttle_ms(tokens: f64, bound: f64) -> i32 {
     if tokens >= 0.0 {
         return 0;
     }

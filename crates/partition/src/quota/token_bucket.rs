@@ -8,14 +8,14 @@ use super::rate::Windows;
 
 /// The balance at a point in time. Times are milliseconds of any monotonic clock.
 #[derive(Clone, Debug)]
-pub struct TokenBucket {
+pub(super) struct TokenBucket {
     tokens: f64,
     refilled_ms: i64,
 }
 
 impl TokenBucket {
     /// A full bucket.
-    pub fn full(now_ms: i64) -> Self {
+    pub(super) fn full(now_ms: i64) -> Self {
         Self {
             tokens: f64::INFINITY,
             refilled_ms: now_ms,
@@ -23,13 +23,13 @@ impl TokenBucket {
     }
 
     /// Takes `tokens` in addition to those taken before.
-    pub fn take(&mut self, windows: &Windows, rate: f64, tokens: f64, now_ms: i64) {
+    pub(super) fn take(&mut self, windows: &Windows, rate: f64, tokens: f64, now_ms: i64) {
         let left = self.refill(windows, rate, now_ms);
         self.tokens = left - tokens;
     }
 
     /// Refills the bucket at `rate` tokens per second and returns the balance.
-    pub fn refill(&mut self, windows: &Windows, rate: f64, now_ms: i64) -> f64 {
+    pub(crate) fn refill(&mut self, windows: &Windows, rate: f64, now_ms: i64) -> f64 {
         let refilled = self.tokens + rate * (now_ms - self.refilled_ms) as f64 / 1000.0;
         self.tokens = refilled.min(windows.seconds() * rate);
         self.refilled_ms = now_ms;

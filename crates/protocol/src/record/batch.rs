@@ -86,7 +86,7 @@ impl BatchHeader {
     }
 
     /// Size of the batch after the length field, in bytes.
-    pub fn batch_length(&self) -> i32 {
+    pub(crate) fn batch_length(&self) -> i32 {
         i32::from_be_bytes(self.at(8))
     }
 

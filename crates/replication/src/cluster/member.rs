@@ -426,11 +426,6 @@ impl Membership {
         self.epoch.lease().set_given_up(steps_aside);
         self.lifecycle.step_aside(steps_aside);
     }
-
-    /// Register again, because the registration lacks something that the cluster now needs.
-    pub fn register_again(&self) {
-        self.lifecycle.register_again();
-    }
 }
 
 /// Ask the controllers for the id of their cluster, for the data directories of a new broker. Until one answers, `health`

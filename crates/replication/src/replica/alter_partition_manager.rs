@@ -16,7 +16,7 @@ use ottla_protocol::{ResponseError, deletion_fields};
 
 /// The ISR changes that wait to be sent to the controller.
 #[derive(Debug, Default)]
-pub struct AlterPartitionManager {
+pub(super) struct AlterPartitionManager {
     /// One change per partition: a newer one replaces an older one, whose answer would be ignored.
     unsent: BTreeMap<(TopicId, PartitionIndex), Change>,
 }
@@ -29,11 +29,11 @@ struct Change {
 
 /// The changes in a request.
 #[derive(Debug)]
-pub struct PendingAlterPartition(BTreeMap<(TopicId, PartitionIndex), Change>);
+pub(super) struct PendingAlterPartition(BTreeMap<(TopicId, PartitionIndex), Change>);
 
 impl AlterPartitionManager {
     /// Add a change to the next request.
-    pub fn submit(&mut self, partition: Arc<Partition>, proposal: IsrProposal) {
+    pub(crate) fn submit(&mut self, partition: Arc<Partition>, proposal: IsrProposal) {
         let key = (partition.topic_id, partition.id.partition);
         let change = Change {
             partition,
@@ -43,7 +43,7 @@ impl AlterPartitionManager {
     }
 
     /// The next request, if any change is due.
-    pub fn next_request(
+    pub(super) fn next_request(
         &mut self,
         broker: BrokerId,
         broker_epoch: i64,
@@ -75,7 +75,7 @@ impl AlterPartitionManager {
     }
 
     /// Apply the controller's response. False if some changes have to be sent again, after a short time.
-    pub fn handle_response(
+    pub(crate) fn handle_response(
         &mut self,
         pending: PendingAlterPartition,
         response: &AlterPartitionResponse,
@@ -108,7 +108,7 @@ impl AlterPartitionManager {
     }
 
     /// The request was not answered: it is unknown whether the changes were made. Send them again.
-    pub fn handle_failure(&mut self, pending: PendingAlterPartition) {
+    pub(crate) fn handle_failure(&mut self, pending: PendingAlterPartition) {
         for (key, change) in pending.0 {
             self.unsent.entry(key).or_insert(change);
         }

@@ -10,7 +10,7 @@ use ottla_protocol::ids::{LeaderEpoch, PartitionIndex, TopicId};
 use ottla_protocol::replica_fields::FollowerProgress;
 
 /// Topic id and partition index.
-pub type PartitionKey = (TopicId, PartitionIndex);
+pub(crate) type PartitionKey = (TopicId, PartitionIndex);
 
 /// What the follower wants from a partition: the records after this position, from the leader of this epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -29,7 +29,7 @@ use ottla_protocol::replica_fields::FollowerProgress;
 use self::unsaved_starts::UnsavedStarts;
 use crate::replica::fetch_session_handler::{FetchPosition, FetchSessionHandler};
 
-pub use crate::replica::fetch_session_handler::PartitionKey;
+pub(super) use crate::replica::fetch_session_handler::PartitionKey;
 
 mod read_ahead;
 mod response;
@@ -46,7 +46,7 @@ const COMPARE_ALL_INTERVAL: Duration = Duration::from_secs(5);
 const LOOK_AT_DISK: Duration = Duration::from_millis(5);
 
 /// Replicates partitions from one leader. It does no network I/O itself.
-pub struct Fetcher {
+pub(super) struct Fetcher {
     settings: FetchSettings,
     partitions: BTreeMap<PartitionKey, Followed>,
     session: FetchSessionHandler,
@@ -81,7 +81,7 @@ pub struct Fetcher {
 
 /// How a follower fetches.
 #[derive(Clone, Copy, Debug)]
-pub struct FetchSettings {
+pub(super) struct FetchSettings {
     /// This broker.
     pub broker: BrokerId,
     /// `replica.fetch.wait.max.ms`
@@ -98,7 +98,7 @@ pub struct FetchSettings {
 
 impl FetchSettings {
     /// The settings of `broker`.
-    pub fn new(broker: BrokerId, config: &ReplicationSettings) -> Self {
+    pub(super) fn new(broker: BrokerId, config: &ReplicationSettings) -> Self {
         Self {
             broker,
             max_wait_ms: config.replica_fetch_wait_max_ms,
@@ -157,7 +157,7 @@ enum FetchState {
 
 /// The offsets of a leader's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LeaderLog {
+pub(super) struct LeaderLog {
     /// Log start offset.
     pub start: Offset,
     /// Log end offset.
@@ -165,7 +165,7 @@ pub struct LeaderLog {
 }
 
 /// A partition whose next offset is not in the leader's log.
-pub struct OutOfRange {
+pub(super) struct OutOfRange {
     /// The partition.
     pub partition: Arc<Partition>,
     /// The leader epoch in which this broker follows.
@@ -174,7 +174,7 @@ pub struct OutOfRange {
 
 impl Fetcher {
     /// A fetcher without partitions.
-    pub fn new(settings: FetchSettings, manager: Arc<PartitionManager>) -> Self {
+    pub(super) fn new(settings: FetchSettings, manager: Arc<PartitionManager>) -> Self {
         Self {
             settings,
             partitions: BTreeMap::new(),
@@ -198,7 +198,7 @@ impl Fetcher {
     }
 
     /// Fetch a partition from now on, whose leader has the epoch `leader_epoch`.
-    pub fn follow(&mut self, partition: Arc<Partition>, leader_epoch: LeaderEpoch) {
+    pub(super) fn follow(&mut self, partition: Arc<Partition>, leader_epoch: LeaderEpoch) {
         self.stop_following(&partition);
         let key = key(&partition);
         let followed = Followed {
@@ -216,7 +216,7 @@ impl Fetcher {
     }
 
     /// Stop fetching a partition.
-    pub fn stop_following(&mut self, partition: &Partition) {
+    pub(crate) fn stop_following(&mut self, partition: &Partition) {
         let key = key(partition);
         self.manager.note_replicated(&partition.id);
         self.set_state(key, FetchState::Ready);
@@ -249,7 +249,8 @@ impl Fetcher {
     }
 
     /// Whether requests leave something out until [`Self::sync`] is called.
-    pub fn needs_sync(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn needs_sync(&self) -> bool {
         self.needs_flush() || !self.starts.is_empty()
     }
 
@@ -259,7 +260,8 @@ impl Fetcher {
     }
 
     /// Write to disk what the next request reports, for all partitions together. This waits for the disk.
-    pub fn sync(&mut self, now: Duration) {
+    #[cfg(test)]
+    pub(super) fn sync(&mut self, now: Duration) {
         if let Some(flush) = self.begin_flush() {
             flush();
             self.end_flush(now);
@@ -326,7 +328,7 @@ impl Fetcher {
     }
 
     /// Whether there is nothing to fetch.
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.partitions.is_empty()
     }
 
@@ -417,7 +419,7 @@ impl Fetcher {
     }
 
     /// The next request, for Fetch of `version`. `None` if no partition can be fetched at `now`.
-    pub fn next_request(
+    pub(super) fn next_request(
         &mut self,
         version: i16,
         broker_epoch: i64,
@@ -509,7 +511,7 @@ impl Fetcher {
     }
 
     /// When a partition can be fetched again that cannot be at `now`.
-    pub fn next_retry(&self, now: Duration) -> Option<Duration> {
+    pub(crate) fn next_retry(&self, now: Duration) -> Option<Duration> {
         let delayed = self.next_due(now);
         let throttled = (!self.throttled.is_empty()).then(|| now + self.settings.backoff);
         let unsynced = self.needs_flush().then_some(now);
@@ -519,7 +521,7 @@ impl Fetcher {
     }
 
     /// The partitions for which the leader's offsets are needed.
-    pub fn out_of_range(&self) -> Vec<OutOfRange> {
+    pub(super) fn out_of_range(&self) -> Vec<OutOfRange> {
         self.followed(&self.out_of_range)
     }
 

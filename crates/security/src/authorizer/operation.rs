@@ -46,7 +46,7 @@ impl Operation {
     }
 
     /// The operations whose ACLs allow this one. Who may read or change a resource may also see it.
-    pub const fn allowed_by(self) -> u16 {
+    pub(crate) const fn allowed_by(self) -> u16 {
         let implying: &[Self] = match self {
             Self::Describe => &[Self::Read, Self::Write, Self::Delete, Self::Alter],
             Self::DescribeConfigs => &[Self::AlterConfigs],

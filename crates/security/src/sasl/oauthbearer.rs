@@ -25,7 +25,7 @@ pub use token_error::TokenError;
 mod authorization;
 pub mod client_credentials;
 mod client_initial_response;
-pub mod groups_claim;
+pub(crate) mod groups_claim;
 mod jwk_set;
 mod jwt;
 mod jwt_validator;

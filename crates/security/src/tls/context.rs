@@ -138,7 +138,7 @@ impl SslContext {
     }
 
     /// The subject of each certificate, and when it expires; of several with one subject the first to do so.
-    pub fn expiries(&self) -> Vec<(String, Timestamp)> {
+    pub(crate) fn expiries(&self) -> Vec<(String, Timestamp)> {
         let mut expiries: Vec<(String, Timestamp)> = Vec::new();
         for one in self.engine.load().chains.iter().flatten() {
             match expiries.iter_mut().find(|known| known.0 == one.subject) {

@@ -69,7 +69,7 @@ impl Incarnation {
     }
 
     /// Whether `later` is the same node with all the data directories of this one, or with restored copies of them.
-    pub fn lives_on_in(&self, later: &Self) -> bool {
+    pub(crate) fn lives_on_in(&self, later: &Self) -> bool {
         self.metas.iter().all(|meta| {
             later.metas.iter().any(|other| {
                 (&meta.cluster_id, meta.node_id) == (&other.cluster_id, other.node_id)

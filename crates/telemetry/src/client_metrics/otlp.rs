@@ -5,7 +5,7 @@
 
 /// A number with the metric and the attributes it belongs to.
 #[derive(Clone, Debug, PartialEq)]
-pub struct DataPoint {
+pub(super) struct DataPoint {
     /// Name of the metric.
     pub metric: String,
     /// Attributes by name.
@@ -23,7 +23,7 @@ pub struct Malformed;
 /// `AggregationTemporality.AGGREGATION_TEMPORALITY_DELTA`.
 const DELTA: u64 = 1;
 /// Maximum number of attributes of a number. One more is read of those that have more, so that they can be dropped.
-pub const MAX_ATTRIBUTES: usize = 32;
+pub(crate) const MAX_ATTRIBUTES: usize = 32;
 /// Maximum length of an attribute in a metric series, bytes.
 const MAX_TEXT_LEN: usize = 256;
 
@@ -31,7 +31,7 @@ const MAX_TEXT_LEN: usize = 256;
 ///
 /// # Errors
 /// The data is malformed. Numbers before the fault have been visited.
-pub fn read(data: &[u8], mut visit: impl FnMut(DataPoint)) -> Result<(), Malformed> {
+pub(super) fn read(data: &[u8], mut visit: impl FnMut(DataPoint)) -> Result<(), Malformed> {
     for_each_message(data, 1, |resource_metrics| {
         for_each_message(resource_metrics, 2, |scope_metrics| {
             for_each_message(scope_metrics, 2, |metric| read_metric(metric, &mut visit))

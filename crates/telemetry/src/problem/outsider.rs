@@ -32,7 +32,7 @@ pub fn note_of_leader(id: i32, reason: &str) -> Problem {
 
 /// The note for a fenced broker of the cluster `cluster_id`, if its `answer` shows that it has become part of another
 /// cluster. `running` are the brokers that are not fenced.
-pub fn other_cluster_problem(
+pub(crate) fn other_cluster_problem(
     answer: &OttlaDiagnosisResponse,
     cluster_id: &str,
     running: &[i32],

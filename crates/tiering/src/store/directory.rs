@@ -23,13 +23,13 @@ pub(crate) const UNFINISHED: &str = "unfinished";
 
 /// A directory.
 #[derive(Debug)]
-pub struct Directory {
+pub(crate) struct Directory {
     root: PathBuf,
 }
 
 impl Directory {
     /// The store in `root`. That is never created: it may be a volume that is not mounted.
-    pub fn new(root: &Path) -> Self {
+    pub(crate) fn new(root: &Path) -> Self {
         let root = root.to_owned();
         Self { root }
     }

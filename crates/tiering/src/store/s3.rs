@@ -37,7 +37,7 @@ pub use ottla_http::aws::access_keys;
 
 mod dialect;
 mod http;
-pub mod options;
+pub(crate) mod options;
 mod refusal;
 
 /// Parts that all uploads together have in memory.

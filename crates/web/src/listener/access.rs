@@ -17,7 +17,7 @@ const FOREIGN_PAGE: &str = "Another web page cannot load records. Open this addr
 
 /// What a request has proved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Credential {
+pub(crate) enum Credential {
     /// Nothing, or a wrong token or password.
     None,
     /// The token that the node has printed.
@@ -68,7 +68,10 @@ impl Access {
 }
 
 /// Why a request gets no records, whoever has sent it.
-pub fn refusal_of_records(config: &BrokerConfig, headers: &HeaderMap) -> Option<&'static str> {
+pub(crate) fn refusal_of_records(
+    config: &BrokerConfig,
+    headers: &HeaderMap,
+) -> Option<&'static str> {
     if !config.shows_records() {
         return Some(TURNED_OFF);
     }
@@ -77,7 +80,7 @@ pub fn refusal_of_records(config: &BrokerConfig, headers: &HeaderMap) -> Option<
 }
 
 /// Whether another web page loads this in the background.
-pub fn is_of_foreign_page(headers: &HeaderMap) -> bool {
+pub(crate) fn is_of_foreign_page(headers: &HeaderMap) -> bool {
     let differs = |name: &str, values: &[&str]| {
         let value = headers.get(name);
         value.is_some_and(|value| !values.iter().any(|one| value.as_bytes() == one.as_bytes()))

@@ -103,7 +103,7 @@ impl Place {
     }
 
     /// Resolves when the connection has to be closed for a new one.
-    pub async fn displaced(&self) {
+    pub(crate) async fn displaced(&self) {
         self.displaced.notified().await;
     }
 

@@ -18,19 +18,19 @@ use super::connections::Place;
 pub(super) const HOW_TO_TURN_ON: &str = "This page can also write records, change topics and reset offsets. \
     To allow that, start the broker with --console, or set ottla.http.console.enable=true.";
 
-pub type Body = UnsyncBoxBody<Bytes, io::Error>;
+pub(crate) type Body = UnsyncBoxBody<Bytes, io::Error>;
 /// The response, or the request if the listener is to answer it as without a console.
-pub type Responding<'a> =
+pub(crate) type Responding<'a> =
     Pin<Box<dyn Future<Output = Result<Response<Body>, Request<Incoming>>> + Send + 'a>>;
 
 /// What the listener knows about a request.
-pub struct Arrival<'a> {
+pub(crate) struct Arrival<'a> {
     pub peer: IpAddr,
     pub credential: Credential,
     pub place: &'a Place,
 }
 
-pub trait Console: Send + Sync {
+pub(crate) trait Console: Send + Sync {
     fn respond<'a>(
         self: Arc<Self>,
         request: Request<Incoming>,
@@ -38,11 +38,11 @@ pub trait Console: Send + Sync {
     ) -> Responding<'a>;
 }
 
-pub fn is_its_path(path: &str) -> bool {
+pub(crate) fn is_its_path(path: &str) -> bool {
     path.split('/').nth(1) == Some("console")
 }
 
 /// A response with a document.
-pub fn page(status: StatusCode, document: String) -> Response<Body> {
+pub(crate) fn page(status: StatusCode, document: String) -> Response<Body> {
     super::page(status, document).map(|body| body.map_err(|never| match never {}).boxed_unsync())
 }

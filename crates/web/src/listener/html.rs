@@ -21,7 +21,7 @@ thread_local! {
 }
 
 /// Render a page whose links begin with `prefix`.
-pub fn under<T>(prefix: &str, render: impl FnOnce() -> T) -> T {
+pub(crate) fn under<T>(prefix: &str, render: impl FnOnce() -> T) -> T {
     let outer = PREFIX.replace(prefix.to_owned());
     let page = render();
     PREFIX.set(outer);
@@ -30,10 +30,10 @@ pub fn under<T>(prefix: &str, render: impl FnOnce() -> T) -> T {
 
 /// An address on this listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Link(String);
+pub(crate) struct Link(String);
 
 /// The address of `path`. An empty path stands for the present page.
-pub fn link(path: &'static str) -> Link {
+pub(crate) fn link(path: &'static str) -> Link {
     match path {
         "" => Link(String::new()),
         path => PREFIX.with_borrow(|prefix| Link(format!("{prefix}{path}"))),
@@ -42,12 +42,12 @@ pub fn link(path: &'static str) -> Link {
 
 impl Link {
     /// Add a part to the path.
-    pub fn part(self, part: &str) -> Self {
+    pub(crate) fn part(self, part: &str) -> Self {
         Self(format!("{}/{}", self.0, utf8_percent_encode(part, ENCODED)))
     }
 
     /// Add a parameter.
-    pub fn with(self, name: &'static str, value: impl Display) -> Self {
+    pub(crate) fn with(self, name: &'static str, value: impl Display) -> Self {
         let (separator, value) = (
             if self.0.contains('?') { '&' } else { '?' },
             value.to_string(),
@@ -59,7 +59,7 @@ impl Link {
         ))
     }
 
-    pub fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         &self.0
     }
 }
@@ -71,7 +71,7 @@ impl ToHtml for Link {
 }
 
 /// A name that a client chose. It cannot change the direction of any text, its own included.
-pub fn name(name: &str) -> Html {
+pub(crate) fn name(name: &str) -> Html {
     let is_hidden = |it: char| {
         it.is_control() || matches!(it, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
     };
@@ -81,7 +81,7 @@ pub fn name(name: &str) -> Html {
 }
 
 /// A whole document. `head` is added to what every head has.
-pub fn document(title: &str, head: &Html, body: &Html) -> String {
+pub(crate) fn document(title: &str, head: &Html, body: &Html) -> String {
     let document = html! {
         (DOCTYPE)
         html lang="en" {
@@ -101,7 +101,7 @@ pub fn document(title: &str, head: &Html, body: &Html) -> String {
 }
 
 /// The links to what the listener serves for programs.
-pub fn other_paths() -> Html {
+pub(crate) fn other_paths() -> Html {
     html! {
         a href=(link("/metrics")) { "metrics" } " · "
         a href=(link("/readyz?verbose")) { "readiness" } " · "

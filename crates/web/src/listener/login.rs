@@ -12,7 +12,7 @@ const DEFAULT_USER: &str = "ottla";
 
 /// The digest of `user:password`. Digests have one length, so comparing them does not reveal that of the password.
 #[derive(Clone)]
-pub struct Login([u8; 32]);
+pub(crate) struct Login([u8; 32]);
 
 impl Login {
     /// The login that `config` asks for, if any.
@@ -24,7 +24,7 @@ impl Login {
     }
 
     /// The user of `config` with this password.
-    pub fn with(config: &BrokerConfig, password: &Password) -> Self {
+    pub(crate) fn with(config: &BrokerConfig, password: &Password) -> Self {
         let user = config
             .ottla
             .ottla_http_username
@@ -34,7 +34,7 @@ impl Login {
     }
 
     /// Whether the value of an `Authorization` header has this user and password.
-    pub fn accepts(&self, authorization: &HeaderValue) -> bool {
+    pub(crate) fn accepts(&self, authorization: &HeaderValue) -> bool {
         let parts = authorization
             .to_str()
             .ok()

@@ -7,7 +7,7 @@ use super::HttpContext;
 use super::html::{document, link, other_paths, under};
 
 /// A page that says why something is not shown or done.
-pub fn refusal(config: &BrokerConfig, title: &str, reason: &str) -> String {
+pub(crate) fn refusal(config: &BrokerConfig, title: &str, reason: &str) -> String {
     under(&config.http_path_prefix(), || {
         let body = html! {
             header {

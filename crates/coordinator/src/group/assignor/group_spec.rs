@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::ids::TopicId;
 
-use super::{Assignment, AssignorMembers};
+use super::Assignment;
+#[cfg(test)]
+use super::AssignorMembers;
 
 static NOTHING: Assignment = Assignment::new();
 
@@ -45,6 +47,7 @@ impl<'a> GroupSpec<'a> {
         spec
     }
 
+    #[cfg(test)]
     pub(super) fn from_members(members: &'a AssignorMembers) -> Self {
         let members = members.values();
         let members = members.map(|member| (&member.topics, Some(&member.previous)));

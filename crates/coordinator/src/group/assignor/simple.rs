@@ -6,16 +6,20 @@
 //! topic.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+#[cfg(test)]
 use std::sync::Arc;
 
 use ottla_protocol::ids::TopicId;
 
-use super::{Assignment, AssignorMembers, GroupSpec};
+#[cfg(test)]
+use super::AssignorMembers;
+use super::{Assignment, GroupSpec};
 
 type Partition = (TopicId, i32);
 
 /// Assign the partitions, which are those whose progress can be stored, to the members that subscribe to their topics.
-pub fn assign(
+#[cfg(test)]
+pub(crate) fn assign(
     members: &AssignorMembers,
     partitions: &BTreeMap<TopicId, BTreeSet<i32>>,
 ) -> BTreeMap<Arc<str>, Assignment> {

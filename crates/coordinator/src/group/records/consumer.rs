@@ -162,7 +162,7 @@ messages! {
 
 impl TargetTopicPartitions {
     /// An assignment as it is stored.
-    pub fn from_assignment(assignment: &Assignment) -> Vec<Self> {
+    pub(crate) fn from_assignment(assignment: &Assignment) -> Vec<Self> {
         let topics = assignment.iter().map(|(topic_id, partitions)| Self {
             topic_id: *topic_id,
             partitions: partitions.iter().copied().collect(),
@@ -171,7 +171,7 @@ impl TargetTopicPartitions {
     }
 
     /// The stored assignment.
-    pub fn into_assignment(topics: Vec<Self>) -> Assignment {
+    pub(crate) fn into_assignment(topics: Vec<Self>) -> Assignment {
         let topics = topics.into_iter();
         topics
             .map(|topic| (topic.topic_id, topic.partitions.into_iter().collect()))

@@ -182,7 +182,7 @@ messages! {
 
 impl GroupRecord {
     /// The streams group that the record belongs to, and whether it is a tombstone; `None` for other groups and offsets.
-    pub fn streams_group(&self) -> Option<(&str, bool)> {
+    pub(crate) fn streams_group(&self) -> Option<(&str, bool)> {
         Some(match self {
             Self::StreamsGroupMetadata(key, value) => (&key.group_id, value.is_none()),
             Self::StreamsGroupMemberMetadata(key, value) => (&key.group_id, value.is_none()),

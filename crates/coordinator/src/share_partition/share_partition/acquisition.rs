@@ -75,7 +75,11 @@ pub struct Acquired {
 impl SharePartition {
     /// Where to look for `max_records` records that can be acquired. `None` if there are none, because too many records
     /// are in flight.
-    pub fn next_fetch(&mut self, limits: &ShareLimits, max_records: i64) -> Option<FetchRange> {
+    pub(crate) fn next_fetch(
+        &mut self,
+        limits: &ShareLimits,
+        max_records: i64,
+    ) -> Option<FetchRange> {
         let end = self.records.end();
         let room = limits.record_locks - self.records.len();
         let Some(from) = self.records.first_available() else {

@@ -21,7 +21,7 @@ impl SharePartition {
     }
 
     /// The dead letters to write next, in order, unless others are being written. [`Self::dead_letters_written`] must follow.
-    pub fn take_dead_letters(&mut self) -> Vec<DeadLetters> {
+    pub(crate) fn take_dead_letters(&mut self) -> Vec<DeadLetters> {
         if self.archiving > 0 {
             return Vec::new();
         }
@@ -32,7 +32,7 @@ impl SharePartition {
     }
 
     /// Archive the records, whose dead letters are written. True if changes must be written.
-    pub fn dead_letters_written(&mut self, letters: &[DeadLetters]) -> bool {
+    pub(crate) fn dead_letters_written(&mut self, letters: &[DeadLetters]) -> bool {
         self.archiving = self.archiving.saturating_sub(letters.len());
         let mut changes = false;
         for letters in letters {

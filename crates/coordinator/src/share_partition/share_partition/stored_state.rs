@@ -67,7 +67,7 @@ impl SharePartition {
     }
 
     /// The changes to write next, if there are any and no write is in progress. [`Self::written`] must follow.
-    pub fn next_write(&mut self) -> Option<StateWrite> {
+    pub(crate) fn next_write(&mut self) -> Option<StateWrite> {
         if self.writing.is_some() || (self.queued.is_empty() && !self.is_start_new) {
             return None;
         }

@@ -13,9 +13,9 @@ use rustls::{ConnectionTrafficSecrets, ContentType, ProtocolVersion, SupportedCi
 use super::keys::UNKNOWN_CIPHER;
 
 /// The longest content of a record.
-pub const CONTENT_BYTES: usize = 1 << 14;
+pub(crate) const CONTENT_BYTES: usize = 1 << 14;
 /// The longest record with [`CONTENT_BYTES`]: header, explicit nonce, content and tag.
-pub const RECORD_BYTES: usize = HEADER_BYTES + NONCE_BYTES + CONTENT_BYTES + TAG_BYTES;
+pub(crate) const RECORD_BYTES: usize = HEADER_BYTES + NONCE_BYTES + CONTENT_BYTES + TAG_BYTES;
 
 /// Type, version and length.
 const HEADER_BYTES: usize = 5;
@@ -26,7 +26,7 @@ const TAG_BYTES: usize = 16;
 const VERSION: [u8; 2] = [3, 3];
 
 /// Encrypts outgoing TLS records in user space.
-pub struct RecordWriter {
+pub(crate) struct RecordWriter {
     key: LessSafeKey,
     iv: Iv,
     is_tls13: bool,
@@ -63,12 +63,12 @@ impl RecordWriter {
     }
 
     /// The position of the content in a record.
-    pub fn content_at(&self) -> usize {
+    pub(crate) fn content_at(&self) -> usize {
         HEADER_BYTES + self.nonce_bytes
     }
 
     /// The length of a record with [`CONTENT_BYTES`].
-    pub fn full_record_bytes(&self) -> usize {
+    pub(crate) fn full_record_bytes(&self) -> usize {
         self.content_at() + CONTENT_BYTES + usize::from(self.is_tls13) + TAG_BYTES
     }
 
@@ -77,7 +77,7 @@ impl RecordWriter {
     ///
     /// # Errors
     /// Fails when the cipher does.
-    pub fn seal(
+    pub(crate) fn seal(
         &mut self,
         record: &mut [u8],
         length: usize,

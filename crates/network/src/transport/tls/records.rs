@@ -48,7 +48,7 @@ impl RecordReader {
     ///
     /// # Errors
     /// As in [`Self::new`].
-    pub fn change_key(
+    pub(crate) fn change_key(
         &mut self,
         (sequence, secrets): (u64, ConnectionTrafficSecrets),
     ) -> io::Result<()> {

@@ -54,12 +54,12 @@ impl KernelTls {
     }
 
     /// Whether it encrypts at all.
-    pub fn encrypts(self) -> bool {
+    pub(crate) fn encrypts(self) -> bool {
         self != Self::Missing
     }
 
     /// Whether a connection can get another key than that of its handshake.
-    pub fn changes_keys(self) -> bool {
+    pub(crate) fn changes_keys(self) -> bool {
         self == Self::NewKeys
     }
 }

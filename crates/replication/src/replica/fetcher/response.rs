@@ -39,7 +39,7 @@ static FAILED_APPENDS: Repeats = Repeats::new(10_000);
 impl Fetcher {
     /// Apply the response to the last request. This writes to the logs, and may wait for the disk. [`Self::sync`] comes
     /// next.
-    pub fn handle_response(&mut self, response: &FetchResponse, now: Duration) {
+    pub(crate) fn handle_response(&mut self, response: &FetchResponse, now: Duration) {
         let accepted = self.accept(response, now);
         self.apply(response, accepted, now);
     }
@@ -157,7 +157,7 @@ impl Fetcher {
     }
 
     /// The last request was not answered: try again later.
-    pub fn handle_failure(&mut self, now: Duration) {
+    pub(crate) fn handle_failure(&mut self, now: Duration) {
         self.is_reading_ahead = false;
         self.session.begin_again();
         self.pause(now);
@@ -368,7 +368,7 @@ impl Fetcher {
     }
 
     /// Handle the leader's offsets for a partition of [`Self::out_of_range`], or the error.
-    pub fn handle_leader_log(
+    pub(crate) fn handle_leader_log(
         &mut self,
         asked: &OutOfRange,
         leader: Result<LeaderLog, ResponseError>,

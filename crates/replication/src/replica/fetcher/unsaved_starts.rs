@@ -48,6 +48,7 @@ impl UnsavedStarts {
     }
 
     /// Let the next checkpoint begin without waiting for more partitions.
+    #[cfg(test)]
     pub(super) fn stop_gathering(&mut self) {
         self.gather_until = Duration::ZERO;
     }

@@ -45,7 +45,7 @@ impl<'a> ClientFirst<'a> {
     }
 
     /// Whether the user name is the id of a delegation token.
-    pub fn has_token_auth(&self) -> bool {
+    pub(crate) fn has_token_auth(&self) -> bool {
         self.extensions
             .split(',')
             .any(|one| one.eq_ignore_ascii_case(TOKEN_AUTH))
