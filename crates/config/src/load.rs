@@ -73,7 +73,7 @@ fn load_node(input: &Input<'_>, skips_logins: bool) -> (Report, Result<BrokerCon
     match load_with(input, Some(enabled), skips_logins) {
         (mut report, Ok(voter)) => {
             let text = format!(
-                "{reason} asks for several brokers, so this node opens its controller listener for them; \
+                "because of {reason}, this node opens its controller listener for other brokers; \
                  {CONTROLLER_LISTENER}=false makes a new node run alone"
             );
             report

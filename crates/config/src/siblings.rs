@@ -7,6 +7,9 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::IpAddr;
+use std::path::PathBuf;
+
+use ottla_storage::kafka_barrier::KafkaBarrier;
 
 use super::input::Input;
 use super::report::{Finding, Report, Verdict};
@@ -168,22 +171,39 @@ impl BrokerConfig {
         })
     }
 
-    /// The key that asks for several brokers, if this node is their only controller and names a listener for them.
+    /// Why this node opens its controller listener although [`CONTROLLER_LISTENER`] is not set, if it does.
     ///
-    /// A node that has run alone stays a single node, because only `ottla metadata standalone` would undo the change.
+    /// Only a new node decides that by its settings. Afterwards a single node stays one, and so does a voter, because
+    /// only `ottla metadata standalone` turns it back.
     pub(super) fn expects_brokers(&self, input: &Input<'_>) -> Option<&'static str> {
-        let (key, _) = self.need_of_keys()?;
         let is_sole_controller = self.is_single_node()
             && self.setting(CONTROLLER_LISTENER).is_none()
             && self.controllers().is_ok_and(|all| !all.is_empty())
             && self.listeners.all.iter().any(|it| it.is_controller);
+        if !is_sole_controller {
+            return None;
+        }
         let dir = self.metadata_log_dir().join("__cluster_metadata-0");
-        let is_new = || {
-            (input.read)(&dir.join("quorum-state"))
-                .is_err_and(|error| error.kind() == ErrorKind::NotFound)
-        };
-        let is_voter = || (input.read)(&dir.join(ottla_quorum::DIR_NAME).join("identity")).is_ok();
-        (is_sole_controller && (is_new() || is_voter())).then_some(key)
+        let exists = |path: PathBuf| (input.read)(&path).is_ok();
+        // A restored voter has the barrier, but no Raft files.
+        if exists(KafkaBarrier::Voter.path(&dir))
+            || exists(dir.join(ottla_quorum::DIR_NAME).join("identity"))
+        {
+            return Some("the data directory of a voter");
+        }
+        let (key, _) = self.need_of_keys()?;
+        let is_new = (input.read)(&dir.join("quorum-state"))
+            .is_err_and(|error| error.kind() == ErrorKind::NotFound);
+        (is_new && !self.would_deny_itself()).then_some(key)
+    }
+
+    /// Whether the authorizer would keep this node's own broker from registering through the controller listener.
+    fn would_deny_itself(&self) -> bool {
+        let listener = self.controller_listener();
+        listener.is_ok_and(|it| it.protocol == SecurityProtocol::Plaintext)
+            && !self.security.authorizer_class_name.is_empty()
+            && !self.security.allow_everyone_if_no_acl_found
+            && !self.security.has_super_user("ANONYMOUS")
     }
 
     /// The lines for the log of a node that may be meant to have siblings.
@@ -507,8 +527,25 @@ mod tests {
             offsets.topic.replication.factor=3";
         const HAS_RUN: (&str, &str) = ("/data/__cluster_metadata-0/quorum-state", "");
         const IS_VOTER: (&str, &str) = ("/data/__cluster_metadata-0/raft/identity", "");
+        const IS_RESTORED_VOTER: (&str, &str) = (
+            "/data/__cluster_metadata-0/run-ottla-metadata-rollback-first.index",
+            "",
+        );
         for (more, files, is_open, words) in [
             ("", &[][..], true, "opens its controller listener"),
+            ("", &[HAS_RUN, IS_RESTORED_VOTER], true, ""),
+            (
+                "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1",
+                &[HAS_RUN, IS_VOTER],
+                true,
+                "",
+            ),
+            (
+                "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+                &[],
+                false,
+                "runs alone",
+            ),
             (
                 "",
                 &[HAS_RUN, IS_VOTER],
