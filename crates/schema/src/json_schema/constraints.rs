@@ -107,13 +107,22 @@ impl<'a> Comparison<'a> {
             }
             "number" | "integer" => numbers(wanted, written, is_whole(of_type, written)),
             "array" => self.items(wanted, written, work),
-            "object" => {
-                counts("Properties", wanted, written)?;
-                self.properties(wanted, written, work)?;
-                self.dependencies(wanted, written, work)
-            }
+            "object" => self.objects(wanted, written, &|_| false, work),
             _ => Ok(()),
         }
+    }
+
+    /// Compares two schemas for the objects that have no property for which `is_absent` holds.
+    pub(super) fn objects(
+        &self,
+        wanted: &'a Json,
+        written: &'a Json,
+        is_absent: &dyn Fn(&str) -> bool,
+        work: &mut Work,
+    ) -> Verdict {
+        counts("Properties", wanted, written)?;
+        self.properties(wanted, written, is_absent, work)?;
+        self.dependencies(wanted, written, work)
     }
 
     fn items(&self, wanted: &'a Json, written: &'a Json, work: &mut Work) -> Verdict {

@@ -9,9 +9,11 @@ use crate::json::Json;
 
 /// The levels of required properties that are searched for a difference between two branches.
 const MAX_LEVELS: usize = 3;
+/// The links that are followed from a branch to its schema.
+const MAX_LINKS: usize = 8;
 
 /// What is known about a value besides the two shapes that are compared.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct Known<'a> {
     /// If it is an object, a schema that it fits.
     object: Option<&'a Json>,
@@ -27,24 +29,27 @@ impl<'a> Comparison<'a> {
         written: &Shape<'a>,
         work: &mut Work,
     ) -> Verdict {
-        let mut earlier = Vec::new();
-        let mut known = Known {
-            object: None,
-            level: 0,
-        };
+        let mut old_branches: &'a [Json] = &[];
+        let mut known = Known::default();
         for part in written.parts() {
             match part {
-                Shape::AtMostOne(branches) => earlier = Vec::from_iter(*branches),
+                Shape::AtMostOne(branches) => old_branches = branches,
                 Shape::Typed("object", schema) => known.object = Some(schema),
                 _ => {}
             }
         }
         // Two branches that are within two different branches of the writer's `oneOf` share none of its values.
+        let mut earlier = Vec::from_iter(old_branches);
         let mut is_within = Vec::new();
         for branch in branches {
             let origin = earlier
                 .iter()
-                .position(|it| self.accepts(it, branch, work).is_ok());
+                .position(|it| self.accepts(it, branch, work).is_ok())
+                .or_else(|| {
+                    earlier
+                        .iter()
+                        .position(|it| self.widens_safely(it, branch, old_branches, work).is_ok())
+                });
             is_within.push(origin.map(|at| earlier.remove(at)).is_some());
         }
         for (at, branch) in branches
@@ -73,6 +78,40 @@ impl<'a> Comparison<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Checks that `branch` widens `origin`, which is one of `old_branches`, without gaining a value of the others. An
+    /// object can therefore change in the properties that the other branches forbid.
+    fn widens_safely(
+        &self,
+        origin: &'a Json,
+        branch: &'a Json,
+        old_branches: &'a [Json],
+        work: &mut Work,
+    ) -> Verdict {
+        let old = self.plain_object(origin)?;
+        let new = self.plain_object(branch)?;
+        self.accepts(branch, origin, work)?;
+        let widened = Shape::Schema(branch);
+        for other in old_branches.iter().filter(|it| !std::ptr::eq(*it, origin)) {
+            if !self.are_apart(&widened, &Shape::Schema(other), Known::default(), work)? {
+                let others = Properties::from_schema(self.plain_object(other)?, work)?;
+                self.objects(old, new, &|name| others.forbids(name), work)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The schema that a branch is or links to, if it has the type object and only the constraints of that type.
+    fn plain_object(&self, mut schema: &'a Json) -> Result<&'a Json, Fault> {
+        for _ in 0..MAX_LINKS {
+            match self.shape(schema) {
+                Shape::Schema(target) => schema = target,
+                Shape::Typed("object", object) => return Ok(object),
+                _ => break,
+            }
+        }
+        Err("the branch is not a plain object".into())
     }
 
     /// Whether surely no value has both shapes.

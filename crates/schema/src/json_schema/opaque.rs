@@ -1,5 +1,5 @@
 //! The keywords whose meaning the comparison does not work out. A reader may drop one, or keep it exactly as the writer has
-//! it. Every other change that involves one is incompatible.
+//! it. Every other change that involves one is incompatible, except for a wider `propertyNames`.
 
 use std::collections::BTreeSet;
 
@@ -89,6 +89,10 @@ impl<'a> Comparison<'a> {
         let is_kept = match (written, keyword.beside) {
             (Shape::Typed(name, _), _) => !keyword.concerns(name),
             (Shape::Opaque(other, _), _) if other.name != keyword.name => false,
+            // Maps whose keys are an enum have it, and it can be widened like the schema of a value.
+            (Shape::Opaque(_, written), _) if keyword.name == "propertyNames" => self
+                .accepts(&wanted[keyword.name], &written[keyword.name], work)
+                .is_ok(),
             (Shape::Opaque(_, written), None) => self.same(wanted, written, work).is_ok(),
             (Shape::Opaque(_, written), Some(beside)) => {
                 let mut names = beside.iter().chain([&keyword.name]);

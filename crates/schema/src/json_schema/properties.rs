@@ -114,6 +114,11 @@ impl<'a> Properties<'a> {
         self.unknown().next().is_some()
     }
 
+    /// Whether surely no object has a member of this name.
+    pub(super) fn forbids(&self, name: &str) -> bool {
+        !self.has_unknown_patterns() && self.get(name).contains(&&Json::Bool(false))
+    }
+
     /// Whether a name can be left over for `others`.
     fn has_others(&self) -> bool {
         !self.patterns.iter().any(|it| it.matches_all_from(""))
@@ -125,6 +130,7 @@ impl<'a> Comparison<'a> {
         &self,
         wanted: &'a Json,
         written: &'a Json,
+        is_absent: &dyn Fn(&str) -> bool,
         work: &mut Work,
     ) -> Verdict {
         let (own, other) = (
@@ -134,6 +140,9 @@ impl<'a> Comparison<'a> {
         let declared = [wanted, written].map(|it| it["properties"].members());
         for (name, _) in declared.into_iter().flatten() {
             work.spend(own.patterns.len() + other.patterns.len())?;
+            if is_absent(name.as_str()) {
+                continue;
+            }
             let before = other.get(name);
             let is_declared = other.declared.contains_key(name.as_str());
             let is_open = !is_declared && before[0].is_true();

@@ -156,6 +156,36 @@ fn usual_changes_are_judged_by_their_documents() {
 }
 
 #[test]
+fn a_closed_branch_can_gain_a_property_that_the_other_branches_forbid() {
+    let closed = |names: &[&str]| {
+        let mut schema = json!({"type": "object", "additionalProperties": false});
+        for name in names {
+            schema["properties"][*name] = json!({"type": "string"});
+        }
+        schema
+    };
+    let events = |customer: &[&str], product: &Value| json!({"oneOf": [{"$ref": "#/$defs/customer"}, product], "$defs": {"customer": closed(customer)}});
+    let product = closed(&["id", "price"]);
+    let open = json!({"type": "object", "required": ["id"]});
+    for (added, other, is_compatible) in [
+        ("email", &product, true),
+        ("price", &product, false),
+        ("email", &open, false),
+    ] {
+        let old = events(&["id", "name"], other);
+        let new = events(&["id", "name", added], other);
+        assert_eq!(refusal(&old, &new).is_none(), is_compatible, "{new}");
+    }
+}
+
+#[test]
+fn the_keys_of_a_map_can_be_widened() {
+    let map = |keys: &[&str]| json!({"type": "object", "propertyNames": {"enum": keys}});
+    assert_eq!(refusal(&map(&["a"]), &map(&["a", "b"])), None);
+    assert!(refusal(&map(&["a", "b"]), &map(&["a"])).is_some());
+}
+
+#[test]
 fn a_verdict_that_assumed_a_refuted_pair_is_not_reused() {
     let defs = |kind: &str| {
         json!({
