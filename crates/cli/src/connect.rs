@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use clap::Args;
 use ottla_client::address::Address;
+use ottla_client::invocation::Cause;
 use ottla_client::{Client, ClientConfig, ClientError, Retry, still_trying};
 use ottla_config::Endpoint;
 use ottla_metadata::internal_topic::FORCING_CLIENT_ID;
@@ -166,6 +167,9 @@ fn run_boxed<'a>(args: &ConnectArgs, command: Box<dyn FnOnce(Client) -> Running<
         });
         return outcome.unwrap_or_else(|error| {
             notice(&error.to_string());
+            if let CommandError::Unconfirmed(losses) = &error {
+                surroundings::note_cause(Cause::Unconfirmed(printable(losses).to_string()));
+            }
             error.exit()
         });
     }
@@ -193,14 +197,7 @@ pub fn conclude(outcome: Result<Exit, CommandError>) -> Exit {
     match outcome {
         Ok(exit) => exit,
         Err(CommandError::Io(error)) if error.kind() == ErrorKind::BrokenPipe => Exit::Success,
-        Err(error) => {
-            if let CommandError::Unconfirmed(losses) = &error {
-                surroundings::note_cause(ottla_client::invocation::Cause::Unconfirmed(
-                    printable(losses).to_string(),
-                ));
-            }
-            fail(error.exit(), &printable(&error.to_string()))
-        }
+        Err(error) => fail(error.exit(), &printable(&error.to_string())),
     }
 }
 
