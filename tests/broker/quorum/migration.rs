@@ -292,7 +292,7 @@ fn the_check_reports_the_error_of_a_start_and_changes_nothing() {
     let address = nodes[0].address.clone();
     let check = || {
         let mut command = Command::new(OTTLA);
-        command.args(["config", "check", "--move-in", "-b", &address]);
+        command.args(["config", "check", "--migrate", "-b", &address]);
         String::from_utf8(command.arg(&file).output().unwrap().stdout).unwrap()
     };
     let before = files(&nodes[2]);
