@@ -63,7 +63,7 @@ pub(super) fn run(words: &[OsString]) -> Option<Exit> {
     let name = name.strip_suffix(".sh").unwrap_or(name);
     let (_, run, advice) = TOOLS.iter().find(|(known, ..)| *known == name)?;
     let outcome = run.map_or_else(
-        || Err("there is no stand-in for this tool".to_owned()),
+        || Err("there is no replacement for this tool".to_owned()),
         |run| run(arguments),
     );
     Some(match outcome {

@@ -7,7 +7,7 @@ pub const KEY: &str = "ottla.http.console.enable";
 /// The key of its password, which also turns it on.
 pub const PASSWORD_KEY: &str = "ottla.http.console.password";
 
-/// How the visitors of the console log in.
+/// How the users of the console log in.
 #[derive(Clone, Debug)]
 pub enum ConsoleLogin<'a> {
     /// With the token that the node prints at startup. They are anonymous.

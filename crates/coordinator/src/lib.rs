@@ -27,7 +27,7 @@
 //!
 //! | Question | File |
 //! |---|---|
-//! | Which record does a member of a share group get? | `SharePartition::acquire` in `share_partition/share_partition/acquisition.rs` |
+//! | Which record does a member of a share group get? | `SharePartition::acquire` in `share_partition/state/acquisition.rs` |
 //! | When is a group refused? | `group/memory.rs` reserves what each kind of group estimates in its `footprint.rs` |
 //! | When does an open transaction time out? | `transaction/timeout.rs` |
 //! | What do consumer, share and streams groups have in common? | `group/modern_group.rs` |

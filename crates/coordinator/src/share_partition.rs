@@ -1,6 +1,6 @@
 //! Share groups, as seen from the partitions that this broker leads (KIP-932): which member works on which records.
 //!
-//! [`share_partition`] decides, [`share_partition_manager`] has all share partitions and sessions,
+//! [`state`] decides, [`share_partition_manager`] has all share partitions and sessions,
 //! [`delayed_share_fetch`] reads the log and waits, and `dead_letter_queue` writes what no member could process.
 
 mod counters;
@@ -15,10 +15,10 @@ mod in_flight;
 mod in_flight_batches;
 mod lost_records;
 mod metrics;
-pub mod share_partition;
 mod share_partition_handle;
 pub mod share_partition_manager;
 pub mod share_session;
+pub mod state;
 mod stuck_groups;
 mod waiting;
 

@@ -14,11 +14,11 @@ use std::time::Duration;
 
 use ottla_coordinator::share_partition::delayed_share_fetch::{FetchTarget, Fetched, ShareFetch};
 use ottla_coordinator::share_partition::group_settings::ShareGroupSettings;
-use ottla_coordinator::share_partition::share_partition::{Acquire, AcquireMode};
 use ottla_coordinator::share_partition::share_partition_manager::Refusal;
 use ottla_coordinator::share_partition::share_session::{
     FINAL_EPOCH, INITIAL_EPOCH, Member, SessionPartition,
 };
+use ottla_coordinator::share_partition::state::{Acquire, AcquireMode};
 use ottla_node::broker::Broker;
 use ottla_node::client_usage::handles::{Direction, invalid_request};
 use ottla_node::request::RequestContext;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join_all};
 use ottla_coordinator::share_partition::group_settings::ShareGroupSettings;
-use ottla_coordinator::share_partition::share_partition::{AcknowledgeType, Acknowledgement};
 use ottla_coordinator::share_partition::share_partition_manager::{Refusal, StateWrites};
 use ottla_coordinator::share_partition::share_session::{Member, SessionPartition};
+use ottla_coordinator::share_partition::state::{AcknowledgeType, Acknowledgement};
 use ottla_metadata::api_error::error_text;
 use ottla_node::broker::Broker;
 use ottla_node::client_usage::handles::invalid_request;

@@ -104,7 +104,7 @@ impl Listener {
             broker,
             network,
             ssl,
-            spare: SpareDescriptor::new(),
+            spare: SpareDescriptor::open(),
             shortages: Repeats::new(SHORTAGE_EVERY_MS),
         };
         let shutdown = acceptor.broker.shutdown().clone();

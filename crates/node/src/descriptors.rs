@@ -58,7 +58,7 @@ pub fn ran_out(error: &io::Error) -> bool {
 pub struct SpareDescriptor(Option<File>);
 
 impl SpareDescriptor {
-    pub fn new() -> Self {
+    pub fn open() -> Self {
         Self(File::open("/dev/null").ok())
     }
 
@@ -106,7 +106,7 @@ mod tests {
     async fn the_spare_descriptor_allows_refusing_a_client() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let mut spare = SpareDescriptor::new();
+        let mut spare = SpareDescriptor::open();
         assert!(!spare.refuse_next(&listener), "no client has connected");
         let client = tokio::net::TcpStream::connect(address).await.unwrap();
         while !spare.refuse_next(&listener) {

@@ -1,4 +1,4 @@
-//! Lets a replica vouch for records that are not on its disk yet, so that one late disk delays no commit
+//! Lets a replica acknowledge records that are not on its disk yet, so that one late disk delays no commit
 //! (`leader_state/majority.rs`). `tests/model` has the rules that make this safe.
 //!
 //! A replica needs a permission for that. It gets it only after its data directory says that it may lack records after a
@@ -59,13 +59,13 @@ impl AheadOfDisk {
         self.is_permitted.store(true, Ordering::Release);
     }
 
-    /// Take the permission away. Returns the end of all that the replica has vouched for.
+    /// Take the permission away. Returns the end of all that the replica has acknowledged.
     pub(super) fn forbid(&self, log: &Log) -> Offset {
         self.is_permitted.store(false, Ordering::Release);
         log.log_end_offset()
     }
 
-    /// Whether the replica may vouch for all of `log` now.
+    /// Whether the replica may acknowledge all of `log` now.
     pub(super) fn can_ack_before_fsync(&self, log: &Log, context: &ReplicaContext) -> bool {
         let is_within_bounds = || {
             let mut departure = Rank::Leaf.lock(&self.departure);
@@ -75,7 +75,7 @@ impl AheadOfDisk {
         self.is_permitted() && log.failure().is_none() && is_within_bounds()
     }
 
-    /// The replica has vouched for records that are not on its disk. Only a disk that `is_flushing` can be late with them.
+    /// The replica has acknowledged records that are not on its disk. Only a disk that `is_flushing` can be late with them.
     pub(super) fn ack_before_fsync(&self, log: &Log, context: &ReplicaContext, is_flushing: bool) {
         self.acked_before_fsync
             .store(log.log_end_offset().0, Ordering::Release);
@@ -128,7 +128,7 @@ impl Partition {
         end
     }
 
-    /// Whether the replica has vouched for records that are still not on its disk. This does not wait for the log's lock.
+    /// Whether the replica has acknowledged records that are still not on its disk. This does not wait for the log's lock.
     pub(super) fn was_ahead(&self) -> bool {
         !self.is_flushed(Offset(
             self.replication

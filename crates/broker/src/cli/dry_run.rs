@@ -1,4 +1,4 @@
-//! The part of `ottla config check --move-in` that needs the code of the server.
+//! The part of `ottla config check --migrate` that needs the code of the server.
 
 use std::sync::Arc;
 use std::thread;

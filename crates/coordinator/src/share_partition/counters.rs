@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use ottla_storage::lock::lock;
 use ottla_telemetry::{Name, Page};
 
-use super::share_partition::{AcknowledgeType, Acknowledgement};
+use super::state::{AcknowledgeType, Acknowledgement};
 
 /// Maximum number of exported share partitions, and of groups with dead letters.
 pub(super) const MAX_SERIES: usize = 1000;

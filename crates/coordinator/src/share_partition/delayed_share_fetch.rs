@@ -18,9 +18,9 @@ use ottla_storage::read::FileRange;
 use tokio::time::Instant;
 
 use super::group_settings::ShareGroupSettings;
-use super::share_partition::{Acquire, AcquiredRecords, FetchedBatch};
 use super::share_partition_handle::SharePartitionHandle;
 use super::share_partition_manager::SharePartitionManager;
+use super::state::{Acquire, AcquiredRecords, FetchedBatch};
 use crate::share::message::SharePartitionKey;
 
 /// How often a fetch tries again at once if other members have taken the records that it has found.

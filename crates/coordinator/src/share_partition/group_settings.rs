@@ -6,7 +6,7 @@ use ottla_config::DynamicGroupConfig;
 use ottla_config::offset_reset::OffsetReset;
 use ottla_partition::Isolation;
 
-use super::share_partition::ShareLimits;
+use super::state::ShareLimits;
 
 /// The settings of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,9 +11,7 @@ use tokio::sync::oneshot;
 
 use super::dead_letters::DeadLetters;
 use super::group_settings::ShareGroupSettings;
-use super::share_partition::{
-    AcknowledgeError, Acknowledgement, FetchRange, SharePartition, StateWrite,
-};
+use super::state::{AcknowledgeError, Acknowledgement, FetchRange, SharePartition, StateWrite};
 use super::waiting::WaitingMembers;
 use crate::share::message::{SharePartitionKey, StateUpdate};
 use crate::share::records;

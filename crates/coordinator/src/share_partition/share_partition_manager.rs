@@ -34,11 +34,9 @@ use super::dead_letters::Cause;
 use super::group_settings::ShareGroupSettings;
 use super::in_flight::Settled;
 use super::lost_records::read_without_lost_records;
-use super::share_partition::{
-    AcknowledgeError, Acknowledgement, SharePartition, StateBatch, StoredState,
-};
 use super::share_partition_handle::SharePartitionHandle;
 use super::share_session::{Member, ShareSessions};
+use super::state::{AcknowledgeError, Acknowledgement, SharePartition, StateBatch, StoredState};
 use crate::share::coordinator::ShareCoordinator;
 use crate::share::message::{SharePartitionKey, StateError, StateUpdate};
 

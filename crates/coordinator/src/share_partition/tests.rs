@@ -27,9 +27,9 @@ use ottla_storage::{Fs, LogDir};
 use ottla_telemetry::Telemetry;
 
 use super::delayed_share_fetch::{FetchTarget, Fetched, ShareFetch};
-use super::share_partition::{AcknowledgeType, Acknowledgement, Acquire, AcquireMode};
 use super::share_partition_manager::{Dependencies, SharePartitionManager};
 use super::share_session::{Member, SessionPartition};
+use super::state::{AcknowledgeType, Acknowledgement, Acquire, AcquireMode};
 use crate::loader::{batches, read_range};
 use crate::share::coordinator;
 use crate::share::coordinator::ShareCoordinator;

@@ -15,6 +15,7 @@ const EVERY_MS: i64 = 1000;
 pub struct RepeatsByPeer([Repeats; LIMITS]);
 
 impl RepeatsByPeer {
+    #[expect(clippy::new_without_default, reason = "it initializes statics")]
     pub const fn new() -> Self {
         Self([const { Repeats::new(EVERY_MS) }; LIMITS])
     }

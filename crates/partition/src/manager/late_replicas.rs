@@ -1,7 +1,7 @@
 //! Keeps the list of the replicas that may be ahead of their disks (`ahead_of_disk.rs`), in `ottla.late-replicas`.
 //!
 //! A disk that stalls cannot note that it is late. So a replica is listed beforehand, for as long as commits can do without
-//! one of the partition's disks. It leaves the list only once its disk has all that it has vouched for. A start therefore
+//! one of the partition's disks. It leaves the list only once its disk has all that it has acknowledged. A start therefore
 //! knows that the listed replicas may lack committed records, and that the others do not (`losses.rs`).
 
 use std::collections::BTreeSet;

@@ -3,11 +3,11 @@
 //! A switch of threads costs more than a small request. A worker of the runtime that is woken from outside wakes a second
 //! one to look for more work, and they take turns at the I/O driver. So such a thread writes to a pipe instead, and the
 //! worker that finds it readable just goes on with the task. If the thread has nothing else to do, it needs no worker at
-//! all: it polls the task itself, as a *guest*, until the response is sent.
+//! all: it polls the task inline, until the response is sent.
 //!
 //! It helps most with a few producers. With two that each wait for the answer to a batch of 16 KiB, the broker takes 0.80
 //! of the CPU time that it takes without this module, and with four 0.86 (medians of 9 repeats on two CPUs). Nearly all of
-//! that is due to the guests. They gain nothing with 16 producers, and a single one has `network/connection/own_thread.rs`.
+//! that is due to inline polling. It gains nothing with 16 producers, and a single one has `network/connection/own_thread.rs`.
 
 use std::cell::{Cell, RefCell};
 use std::fs::File;
@@ -30,7 +30,7 @@ use crate::computation::spawn;
 
 /// More tasks than this are left to the workers, which run them side by side.
 const MAX_INLINE: usize = 4;
-/// The most partitions that a guest reads for a response, and the most bytes that it sends. The next write to its disk
+/// The most partitions that an inline poll reads for a response, and the most bytes that it sends. The next write to its disk
 /// may be waiting.
 pub const MAX_INLINE_PARTITIONS: usize = 32;
 pub const MAX_INLINE_BYTES: u64 = 128 << 10;
@@ -72,8 +72,8 @@ impl Relay {
         Ok(relay)
     }
 
-    /// Run `work` to its end, so that other threads can go on with it. It is dropped with the returned future, or by a guest
-    /// that polls it just then.
+    /// Run `work` to its end, so that other threads can go on with it. It is dropped with the returned future, or by a
+    /// thread that polls it inline just then.
     pub async fn run(self: Arc<Self>, work: Work) {
         // A spawned task keeps its waker.
         let task = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
@@ -256,7 +256,7 @@ pub fn hold_back<T>(work: impl FnOnce() -> T) -> (T, Woken) {
     (work(), HELD_BACK.take().unwrap_or_default())
 }
 
-/// Go on with a worker of the runtime. A guest only sends small responses, and begins no new request.
+/// Go on with a worker of the runtime. An inline poll only sends small responses, and begins no new request.
 pub fn return_to_runtime() -> impl Future<Output = ()> {
     poll_fn(|context| {
         if !IS_INLINE.get() {
@@ -267,10 +267,13 @@ pub fn return_to_runtime() -> impl Future<Output = ()> {
     })
 }
 
-/// Work that may be slow calls this first. On a guest, it would delay the next write to the disk.
+/// Work that may be slow calls this first. In an inline poll, it would delay the next write to the disk.
 #[track_caller]
 pub fn assert_not_inline() {
-    debug_assert!(!IS_INLINE.get(), "invariant: a guest does no slow work");
+    debug_assert!(
+        !IS_INLINE.get(),
+        "invariant: an inline poll does no slow work"
+    );
 }
 
 #[cfg(test)]

@@ -6,6 +6,8 @@ use serde_json::{Value, json};
 use super::parse;
 use crate::Format::Json;
 
+type Case = (&'static str, fn(Value) -> Value);
+
 const DRAFT_7: &str = "http://json-schema.org/draft-07/schema#";
 const DRAFT_2020: &str = "https://json-schema.org/draft/2020-12/schema";
 
@@ -16,7 +18,7 @@ fn refusal(old: &Value, new: &Value) -> Option<String> {
 
 #[test]
 fn a_change_that_cannot_be_checked_is_refused_with_its_keyword() {
-    let templates: [(&str, fn(Value) -> Value); 8] = [
+    let templates: [Case; 8] = [
         (
             "unevaluatedProperties",
             |it| json!({"allOf": [{"$ref": "#/$defs/a"}], "unevaluatedProperties": false, "$defs": {"a": {"properties": {"a": it}}}}),

@@ -131,6 +131,6 @@ async fn a_task_that_a_worker_has_gone_on_with_is_left_to_the_workers() {
         woken.run_here();
         polls.recv().unwrap().0
     });
-    assert!(!inline_task.join().unwrap(), "the guest has polled it");
+    assert!(!inline_task.join().unwrap(), "it was polled inline");
     task.abort();
 }
