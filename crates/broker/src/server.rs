@@ -276,12 +276,9 @@ impl RunningBroker {
             &addresses,
             schemas,
         );
-        pages.mount(
-            &broker,
-            other_brokers.clone(),
-            &network.signing_keys,
-            opening.site,
-        );
+        opening
+            .site
+            .mount(pages, &broker, other_brokers.clone(), &network.signing_keys);
         certificates.watch(&broker.shutdown);
         network.signing_keys.watch(&broker.shutdown).await;
         warnings::register(&broker);

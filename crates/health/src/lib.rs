@@ -10,9 +10,9 @@
 //! | `controllers` | the state of the voters |
 //! | `balance`, `listeners`, `racks`, `deletion_settings` | comparisons between the brokers |
 
-use ottla_text::first_of;
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_text::first_of;
 use ottla_tiering::record::TOPIC as TIER_MAP;
 
 pub use self::causes::{Cause, explain};

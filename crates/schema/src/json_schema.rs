@@ -4,6 +4,7 @@ mod compatibility;
 mod constraints;
 mod drafts;
 mod example;
+mod keywords;
 mod links;
 mod one_of;
 mod opaque;

@@ -19,5 +19,6 @@
 pub mod console;
 pub mod host;
 pub mod listener;
+mod mount;
 pub mod schema_registry;
 pub mod status_page;

@@ -27,14 +27,12 @@ use ottla_config::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_diagnosis::group_evaluator::{GroupEvaluator, Sources};
 use ottla_node::broker::Broker;
 use ottla_node::housekeeping::scheduler;
-use ottla_security::sasl::oauthbearer::SigningKeys;
 use ottla_storage::lock::lock;
 use tokio::runtime::Handle;
 
-use crate::console::Console;
 use crate::host::Host;
 use crate::listener::html::under;
-use crate::listener::{Site, StatusPage, StatusPages};
+use crate::listener::{StatusPage, StatusPages};
 use cluster::Cluster;
 use console_user::ConsoleUser;
 use event_exchange::EventExchange;
@@ -156,18 +154,6 @@ impl Pages {
             Some(asked.reader(&broker).report(request))
         }));
         pages
-    }
-
-    /// Let the HTTP listener serve the pages, and the console if it is on.
-    pub fn mount(
-        self: Arc<Self>,
-        broker: &Broker,
-        others: Option<Arc<Brokers>>,
-        signing_keys: &SigningKeys,
-        site: &Site,
-    ) {
-        Console::start(broker, &self, others, signing_keys, site);
-        let _ = site.pages.set(self);
     }
 
     fn reader<'a>(&'a self, broker: &'a Broker) -> Reader<'a> {

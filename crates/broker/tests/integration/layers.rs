@@ -36,7 +36,7 @@ const STORAGE_LAYERS: [&[&str]; 9] = [
 ];
 
 /// The siblings that still import each other: their folder below `crates`, and their names. Add none.
-const KNOWN_CYCLES: [(&str, &str); 14] = [
+const KNOWN_CYCLES: [(&str, &str); 11] = [
     ("broker/src/server", "acl_authorizer data_dirs start_error"),
     ("client/src", "config connection node_links own_failures"),
     (
@@ -46,11 +46,6 @@ const KNOWN_CYCLES: [(&str, &str); 14] = [
     ("coordinator/src/group/lag", "leaders missed_offsets"),
     ("health/src", "causes refusals replication"),
     ("network/src/connection", "authentication closed"),
-    (
-        "schema/src/json_schema",
-        "compatibility constraints opaque properties values",
-    ),
-    ("schema/src/json_schema", "drafts links"),
     (
         "security/src/sasl",
         "authenticator error login_error oauthbearer plain scram verifiers",
@@ -62,7 +57,6 @@ const KNOWN_CYCLES: [(&str, &str); 14] = [
     ),
     ("storage/src/log_dir/log_manager", "journal writeback"),
     ("telemetry/src", "limit page"),
-    ("web/src", "console status_page"),
 ];
 
 fn crates_dir() -> PathBuf {

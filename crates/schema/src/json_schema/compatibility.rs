@@ -10,10 +10,8 @@ use std::cell::Cell;
 use std::mem::discriminant;
 
 use super::JsonSchema;
-use super::drafts::effective;
-use super::links::{ANYTHING, Links, identity};
-use super::opaque::{self, Keyword};
-use super::values::Bound;
+use super::keywords::{Keyword, keywords, kind_of};
+use super::links::{ANYTHING, Links, effective, identity};
 use crate::comparison::{Fault, Verdict, Work};
 use crate::json::Json;
 use crate::number::Number;
@@ -90,6 +88,24 @@ pub(super) struct Comparison<'a> {
     pub(super) doubt: Cell<&'static str>,
 }
 
+/// How to count a value that depends on a keyword or a pattern which cannot be evaluated.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Bound {
+    /// As refused.
+    Surely,
+    /// As admitted.
+    Possibly,
+}
+
+impl Bound {
+    pub(super) fn opposite(self) -> Self {
+        match self {
+            Self::Surely => Self::Possibly,
+            Self::Possibly => Self::Surely,
+        }
+    }
+}
+
 impl JsonSchema {
     pub(crate) fn reads(&self, writer: &Self, work: &mut Work) -> Verdict {
         let wanted = self.effective_documents()?;
@@ -140,8 +156,7 @@ impl<'a> Comparison<'a> {
             return Shape::Schema(target);
         }
         // These come first, so that a message names them and not one of their consequences.
-        let mut parts =
-            Vec::from_iter(opaque::keywords(schema).map(|it| Shape::Opaque(it, schema)));
+        let mut parts = Vec::from_iter(keywords(schema).map(|it| Shape::Opaque(it, schema)));
         parts.extend(self.target(schema).map(Shape::Schema));
         for (keyword, value) in schema.members() {
             let schemas = value.items().iter().map(Shape::Schema);
@@ -337,15 +352,6 @@ impl<'a> Shape<'a> {
                 "a combination of schemas".to_owned()
             }
         }
-    }
-}
-
-/// The kind of JSON value that has this type.
-pub(super) fn kind_of(of_type: &str) -> &str {
-    if of_type == "integer" {
-        "number"
-    } else {
-        of_type
     }
 }
 

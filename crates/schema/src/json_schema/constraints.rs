@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use super::compatibility::{Comparison, is_whole};
+use super::keywords::plain_unevaluated;
 use super::links::ANYTHING;
-use super::opaque::plain_unevaluated;
 use crate::comparison::{Fault, Verdict, Work, require};
 use crate::json::Json;
 use crate::number::Number;

@@ -1,8 +1,5 @@
 //! Which keywords each draft of JSON Schema has.
 
-use super::links::Links;
-use crate::json::Json;
-
 /// The draft of a schema that names none, or an unknown one. It has the keywords of all drafts.
 pub(super) const ANY_DRAFT: u16 = u16::MAX;
 
@@ -38,20 +35,4 @@ fn first_draft(keyword: &str) -> u16 {
 /// Whether a keyword of another draft has no effect in this one.
 pub(super) fn is_ignored(keyword: &str, draft: u16) -> bool {
     draft < first_draft(keyword) || keyword == "dependencies" && matches!(draft, 2019 | 2020)
-}
-
-/// A copy of a document without the keywords that the draft of each schema in it ignores.
-pub(super) fn effective(json: &Json, links: &Links<'_>) -> Json {
-    match json {
-        Json::Array(items) => items.iter().map(|it| effective(it, links)).collect(),
-        Json::Object(members) => {
-            let draft = links.draft(json).unwrap_or(ANY_DRAFT);
-            let kept = members.iter().filter(|(name, _)| !is_ignored(name, draft));
-            Json::Object(
-                kept.map(|(name, it)| (name.clone(), effective(it, links)))
-                    .collect(),
-            )
-        }
-        other => other.clone(),
-    }
 }

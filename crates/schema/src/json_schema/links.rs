@@ -7,7 +7,7 @@ use std::rc::Rc;
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-use super::drafts::{ANY_DRAFT, draft_of};
+use super::drafts::{ANY_DRAFT, draft_of, is_ignored};
 use crate::comparison::{Fault, Verdict, require};
 use crate::json::Json;
 use crate::limits::MAX_DEPTH;
@@ -283,6 +283,22 @@ impl<'a> Links<'a> {
             _ => {}
         }
         Ok(())
+    }
+}
+
+/// A copy of a document without the keywords that the draft of each schema in it ignores.
+pub(super) fn effective(json: &Json, links: &Links<'_>) -> Json {
+    match json {
+        Json::Array(items) => items.iter().map(|it| effective(it, links)).collect(),
+        Json::Object(members) => {
+            let draft = links.draft(json).unwrap_or(ANY_DRAFT);
+            let kept = members.iter().filter(|(name, _)| !is_ignored(name, draft));
+            Json::Object(
+                kept.map(|(name, it)| (name.clone(), effective(it, links)))
+                    .collect(),
+            )
+        }
+        other => other.clone(),
     }
 }
 

@@ -1,9 +1,9 @@
 //! `oneOf` refuses a value that fits two branches, so a new or wider branch can make old data invalid.
 
-use super::compatibility::{Comparison, Shape, kind_of};
+use super::compatibility::{Bound, Comparison, Shape};
+use super::keywords::kind_of;
 use super::links::ANYTHING;
 use super::properties::Properties;
-use super::values::Bound;
 use crate::comparison::{Fault, Verdict, Work, require};
 use crate::json::Json;
 

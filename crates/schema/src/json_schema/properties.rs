@@ -9,8 +9,8 @@ use regex::{Regex, RegexBuilder};
 
 use super::compatibility::Comparison;
 use super::constraints::lacking;
+use super::keywords::plain_unevaluated;
 use super::links::ANYTHING;
-use super::opaque::plain_unevaluated;
 use crate::comparison::{Fault, Verdict, Work, require};
 use crate::json::Json;
 

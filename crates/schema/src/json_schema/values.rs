@@ -2,31 +2,14 @@
 
 use std::collections::HashSet;
 
-use super::compatibility::{Comparison, Shape, kind_of};
+use super::compatibility::{Bound, Comparison, Shape};
 use super::constraints::{Range, item_schemas};
+use super::keywords::kind_of;
 use super::links::identity;
 use super::properties::{Properties, compile};
 use crate::comparison::{Fault, Work};
 use crate::json::Json;
 use crate::number::Number;
-
-/// How to count a value that depends on a keyword or a pattern which cannot be evaluated.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Bound {
-    /// As refused.
-    Surely,
-    /// As admitted.
-    Possibly,
-}
-
-impl Bound {
-    fn opposite(self) -> Self {
-        match self {
-            Self::Surely => Self::Possibly,
-            Self::Possibly => Self::Surely,
-        }
-    }
-}
 
 impl<'a> Comparison<'a> {
     /// Those of `values` that have the shape.
@@ -83,9 +66,8 @@ impl<'a> Comparison<'a> {
                 values.retain(|it| known.contains(&canonical(it)));
             }
             Shape::Opaque(keyword, _) => {
-                values.retain(|it| {
-                    !keyword.concerns(type_of(it)) || self.guess(keyword.name(), bound)
-                });
+                values
+                    .retain(|it| !keyword.concerns(type_of(it)) || self.guess(keyword.name, bound));
             }
             Shape::Typed(name, schema) | Shape::IfTyped(name, schema) => {
                 let has_text = *name == "string" && values.iter().any(|it| it.text().is_some());

@@ -16,7 +16,7 @@ use super::{SUBJECTS, dynamic_group, topic};
 #[macro_export]
 macro_rules! key_name {
     ($name:literal) => {{
-        const NAME: &str = $crate::key_name::declared($name);
+        const NAME: &str = $crate::checked_names::declared($name);
         NAME
     }};
 }
