@@ -89,13 +89,21 @@ async fn a_member_that_keeps_outlasting_its_session_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let settings = ["group.min.session.timeout.ms=100"];
     let broker = Node::on(OTTLA, dir.path()).with(&settings).started();
-    for _ in 0..2 {
+    for has_returned in [false, true] {
         let client = Client::connect(broker.addr()).await.named("slow");
         let mut member = GroupMember::new(client, "g", 1_000).await;
         member.join().await;
         member.sync(&[]).await;
         tokio::time::sleep(Duration::from_secs(3)).await;
-        let status = shows(&broker, &[]);
+        let status = shows(
+            &broker,
+            if has_returned {
+                &["still running"]
+            } else {
+                &[]
+            },
+        );
+        assert_eq!(status.contains("still running"), has_returned, "{status}");
         assert!(!status.contains("keeps removing"), "{status}");
         assert_eq!(member.heartbeat().await, 25);
     }

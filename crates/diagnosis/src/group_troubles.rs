@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_telemetry::events::words::{counted, rough_span};
 use ottla_telemetry::events::{Action, Event};
+use ottla_telemetry::problem::streak::ISOLATED_FOR;
 use ottla_telemetry::problem::{Kind, Problem, Severity, Text};
 
 /// Number of topics that a problem lists.
@@ -94,7 +95,10 @@ pub(crate) fn problem(
             .extend(recent.take(QUOTED).map(|it| dated(it, now_ms)));
         problem
     });
-    let all = recurring.chain(unfinished).chain(of_progress);
+    let all = recurring
+        .chain(unfinished)
+        .chain(of_progress)
+        .chain(isolated(group, events, now_ms));
     all.min_by_key(|it| it.severity)
 }
 
@@ -138,6 +142,34 @@ fn unfinished_rebalance(group: &str, events: &[&Event], now_ms: i64) -> Option<P
         .with_advice(
             "Look at the log of the member that it waits for, which `ottla cluster events` names.",
         )
+    })
+}
+
+/// The note for the latest event that would be a warning if it recurred. One is enough to stop some consumers for good.
+fn isolated(group: &str, events: &[&Event], now_ms: i64) -> Option<Problem> {
+    let mut recent = events
+        .iter()
+        .take_while(|it| age(it, now_ms) <= ISOLATED_FOR.as_millis() as i64);
+    recent.find_map(|event| {
+        let is = |action: Action| event.action == action.name();
+        let (kind, state) = if is(Action::ConsumerEvicted) || is(Action::ConsumerReturned) {
+            (
+                Kind::GroupPollsSlowly,
+                "has recently lost a member that was still running",
+            )
+        } else if is(Action::OffsetsRewound) {
+            (
+                Kind::ClientLooping,
+                "has recently had a committed offset moved backwards",
+            )
+        } else {
+            return None;
+        };
+        Some(Problem {
+            severity: Severity::Note,
+            evidence: vec![dated(event, now_ms)],
+            ..Problem::for_group(kind, group, state)
+        })
     })
 }
 
@@ -224,9 +256,10 @@ mod tests {
     }
 
     #[test]
-    fn two_evictions_explain_a_stall() {
+    fn one_eviction_is_noted_for_five_minutes_and_two_explain_a_stall() {
         let events = events_of(&[0, 20].map(|second| (Action::ConsumerEvicted, second)));
-        assert_eq!(said(&events[1..], false, 30), "");
+        assert!(said(&events[1..], false, 300).starts_with("note: group g has recently lost"));
+        assert_eq!(said(&events[1..], false, 301), "");
         assert!(said(&events[1..], true, 30).ends_with("is stuck"));
         assert!(said(&events, true, 30).starts_with("warning: group g keeps removing"));
     }
