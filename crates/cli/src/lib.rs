@@ -78,6 +78,7 @@ mod table;
 mod timestamp_unit;
 mod topic;
 mod transaction;
+mod trash;
 mod user;
 mod visibility;
 

@@ -1,5 +1,6 @@
 //! The rules of the trash that controllers, brokers and commands share. `image/trash.rs` has its content.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use ottla_config::BrokerConfig;
@@ -109,6 +110,19 @@ pub fn select<'a>(trash: &'a TrashImage, name: &str, wanted: &str) -> Option<&'a
     }
 }
 
+/// The brokers that have all records of a partition of `topic`, while no other running broker has.
+pub fn needed_brokers(
+    topic: &TrashedTopic,
+    is_running: impl Fn(BrokerId) -> bool,
+) -> BTreeSet<BrokerId> {
+    let mut needed = BTreeSet::new();
+    for eligible in topic.partitions.iter().map(|it| &it.eligible) {
+        let has_spare = |id: &BrokerId| eligible.iter().any(|it| it != id && is_running(*it));
+        needed.extend(eligible.iter().copied().filter(|id| !has_spare(id)));
+    }
+    needed
+}
+
 /// What the trash keeps of a topic of `image` that is deleted now.
 pub fn describe(topic: &TopicImage, image: &MetadataImage, now: Timestamp) -> TrashedTopic {
     let partitions = || topic.partitions().map(|(_, partition)| partition);
@@ -195,6 +209,25 @@ mod tests {
         assert_eq!(select("c", "latest"), None);
         assert_eq!((select("a", ONLY), select("b", ONLY)), (None, Some(4)));
         assert_eq!(select("a", "Latest"), None);
+    }
+
+    #[test]
+    fn a_broker_is_needed_unless_a_running_one_has_the_same_records() {
+        let needed = |partitions: &[&[i32]], running: &[i32]| {
+            let partitions = partitions.iter().map(|ids| TrashedPartition {
+                eligible: ids.iter().copied().map(BrokerId).collect(),
+                ..TrashedPartition::default()
+            });
+            let topic = TrashedTopic {
+                partitions: partitions.collect(),
+                ..TrashedTopic::default()
+            };
+            let needed = needed_brokers(&topic, |id| running.contains(&id.0));
+            Vec::from_iter(needed.iter().map(|id| id.0))
+        };
+        assert_eq!(needed(&[&[1, 2], &[3]], &[1, 2, 3]), [3]);
+        assert_eq!(needed(&[&[1, 2]], &[2, 3]), [2]);
+        assert_eq!(needed(&[&[1, 2]], &[3]), [1, 2]);
     }
 
     #[test]

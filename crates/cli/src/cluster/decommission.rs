@@ -8,20 +8,20 @@ use std::io::{IsTerminal, stderr};
 use std::time::Duration;
 
 use ottla_client::{Client, ClientError, Retry, TIMEOUT, check};
-use ottla_metadata::trash::LISTING;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::describe_quorum_response::PartitionData;
 use ottla_protocol::messages::{BrokerId, UnregisterBrokerRequest, UnregisterControllerRequest};
-use serde_json::json;
+use ottla_telemetry::events::words::listed;
+use serde_json::{Value, json};
 
 use super::layout::{Layout, running_brokers};
 use super::reassignment::{Goal, MoveArgs, Plan, cancel, only_shown, until_interrupted};
 use super::voters::{Needed, Voters};
 use super::{cordon, layout, rebalance, replicate, voters};
-use crate::configs::{self, TOPIC};
 use crate::connect::CommandError;
 use crate::exit::Exit;
 use crate::table::report;
+use crate::trash;
 
 /// How long the command waits for the person at its terminal to stop the broker. A script gets [`TIMEOUT`].
 const STOP_LIMIT: Duration = Duration::from_secs(3600);
@@ -85,6 +85,25 @@ async fn running(client: &Client) -> Result<Vec<i32>, ClientError> {
     Ok(brokers.iter().map(|broker| broker.id).collect())
 }
 
+/// Deleted topics are not moved, so this fails if one of them could not be undeleted without broker `id`.
+async fn check_trash(client: &Client, id: i32) -> Result<(), CommandError> {
+    let topics = trash::read(&*client.any().await?, &[]).await?;
+    let needs_broker = |topic: &&Value| {
+        let mut needed = topic["needs"].as_array().into_iter().flatten();
+        needed.any(|broker| *broker == id)
+    };
+    let needing = topics.iter().flatten().filter(needs_broker);
+    let names = Vec::from_iter(needing.filter_map(|topic| topic["topic"].as_str()));
+    if names.is_empty() {
+        return Ok(());
+    }
+    Err(CommandError::Failed(format!(
+        "broker {id} has the only complete copy of deleted topics: {}. Undelete them so that they can be moved, or give \
+         them up with `ottla topic purge`",
+        listed(&names)
+    )))
+}
+
 impl Decommission {
     async fn steps(&self) -> Result<Steps, CommandError> {
         let (client, id) = (&self.client, self.id);
@@ -103,6 +122,7 @@ impl Decommission {
                 "no other broker is running that takes replicas: add one before you decommission node {id}"
             )));
         }
+        check_trash(client, id).await?;
         Ok(Steps {
             drain,
             rest,
@@ -181,11 +201,6 @@ impl Decommission {
                 );
             }
         }
-        if steps.is_registered && self.has_deleted_topics().await {
-            eprintln!(
-                "Topics in the trash are not moved off broker {id}. Undelete those that you need first."
-            );
-        }
         if let Some(rest) = &steps.rest {
             eprintln!("Node {id} leaves the quorum, which then has {rest}.");
         }
@@ -193,15 +208,6 @@ impl Decommission {
             eprintln!("Broker {id} is unregistered once it has stopped.");
         }
         Ok(())
-    }
-
-    /// False if that cannot be found out.
-    async fn has_deleted_topics(&self) -> bool {
-        let Ok(connection) = self.client.any().await else {
-            return false;
-        };
-        let listed = configs::describe(&connection, TOPIC, &[LISTING.to_owned()], &[]).await;
-        listed.is_ok_and(|results| results.iter().any(|it| !it.configs.is_empty()))
     }
 
     async fn execute(&self, steps: Steps) -> Result<(), CommandError> {
@@ -212,6 +218,8 @@ impl Decommission {
                 cordon::wait_for_controllers(client, id).await?;
             }
             rebalance::empty(client, plan, &[id], self.rate, self.json).await?;
+            // A topic may have been deleted before it was moved.
+            check_trash(client, id).await?;
         }
         if steps.rest.is_some() {
             self.leave_quorum().await?;
@@ -322,6 +330,7 @@ pub(super) async fn unregister(client: &Client, id: i32, json: bool) -> Result<E
     if let Some(refusal) = refusal {
         return Err(CommandError::Failed(refusal));
     }
+    check_trash(client, id).await?;
     unregister_broker(client, id).await?;
     let object = json!({"broker": id, "result": "unregistered"});
     report(json, &object, &format!("unregistered broker {id}"))?;

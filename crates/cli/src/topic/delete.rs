@@ -10,7 +10,7 @@ use ottla_protocol::ids::TopicId;
 use ottla_protocol::messages::DeleteTopicsRequest;
 use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
 
-use super::{Report, TIMEOUT_MS, deleted, done, id, purge};
+use super::{Report, TIMEOUT_MS, done, id, purge};
 use crate::connect::{self, CommandError, Common};
 use crate::exit::Exit;
 use crate::progress::Progress;
@@ -71,7 +71,7 @@ pub(super) fn run(args: DeleteArgs) -> Exit {
             };
             let connection = client.any().await?;
             // A broker that cannot answer this may still delete.
-            let trash = deleted::read(&connection, &topics[..1]).await.ok();
+            let trash = crate::trash::read(&connection, &topics[..1]).await.ok();
             let no_trash = trash.and_then(Result::err);
             if let Some(reason) = no_trash.as_ref().filter(|_| !purge) {
                 connect::notice(&format!("deleting permanently: {reason}"));
@@ -83,7 +83,7 @@ pub(super) fn run(args: DeleteArgs) -> Exit {
             if purge && no_trash.is_none() {
                 purge::purge(&connection, &ids.take()).await?;
                 // A user who erases data must not take `missing` or `deleted` to mean that no copy is left.
-                let left = deleted::read(&connection, &topics)
+                let left = crate::trash::read(&connection, &topics)
                     .await?
                     .unwrap_or_default();
                 for name in BTreeSet::from_iter(left.iter().filter_map(|it| it["topic"].as_str())) {

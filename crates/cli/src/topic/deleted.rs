@@ -1,48 +1,18 @@
 //! `ottla topic list --deleted`: the topics in the trash of an Ottla cluster.
 
-use ottla_client::{Client, Connection, check};
-use ottla_metadata::trash::LISTING;
-use ottla_protocol::ResponseError;
-use serde_json::Value;
+use ottla_client::Client;
 
-use crate::configs;
-use crate::configs::TOPIC;
 use crate::connect::CommandError;
 use crate::exit::Exit;
 use crate::table::Table;
+use crate::trash;
 
 const COLUMNS: [&str; 5] = ["topic", "id", "bytes", "deleted", "keptUntil"];
-
-/// The content of the trash, each topic as an object with [`COLUMNS`], or why the cluster has no trash.
-pub(super) type Trash = Result<Vec<Value>, String>;
-
-/// The deleted topics with these names, or all if there are no names.
-pub(super) async fn read(connection: &Connection, names: &[String]) -> Result<Trash, CommandError> {
-    let names = Vec::from_iter(names.iter().map(String::as_str));
-    let results = configs::describe(connection, TOPIC, &[LISTING.to_owned()], &names).await?;
-    let result = results.into_iter().next().unwrap_or_default();
-    let message = result.error_message.as_ref();
-    match ResponseError::try_from_code(result.error_code) {
-        Some(ResponseError::InvalidTopicException | ResponseError::TopicAuthorizationFailed) => {
-            return Ok(Err(
-                "there is no trash, because only Ottla keeps deleted topics".to_owned(),
-            ));
-        }
-        Some(ResponseError::InvalidConfig) => {
-            return Ok(Err(message.map(ToString::to_string).unwrap_or_default()));
-        }
-        _ => check(result.error_code, message, "deleted topics")?,
-    }
-    let texts = (result.configs.iter()).filter_map(|entry| entry.value.as_deref());
-    Ok(Ok(texts
-        .filter_map(|text| serde_json::from_str(text).ok())
-        .collect()))
-}
 
 pub(super) async fn list(client: &Client, json: bool) -> Result<Exit, CommandError> {
     let connection = client.any().await?;
     let mut table = Table::new(json, &COLUMNS);
-    for topic in read(&connection, &[])
+    for topic in trash::read(&connection, &[])
         .await?
         .map_err(CommandError::Failed)?
     {

@@ -4,7 +4,7 @@ use clap::Args;
 use ottla_client::{Client, ClientError, Connection};
 use ottla_metadata::trash::LISTING;
 
-use super::{deleted, done};
+use super::done;
 use crate::configs::{self, TOPIC};
 use crate::connect::{self, CommandError, Common};
 use crate::exit::Exit;
@@ -33,7 +33,7 @@ pub(super) fn run(args: PurgeArgs) -> Exit {
 
 async fn purge_named(client: &Client, names: &[String], json: bool) -> Result<Exit, CommandError> {
     let connection = client.any().await?;
-    let found = deleted::read(&connection, names).await?;
+    let found = crate::trash::read(&connection, names).await?;
     let found = found.map_err(CommandError::Failed)?;
     let is_absent = |name: &&String| found.iter().all(|it| it["topic"] != name.as_str());
     let absent = names.iter().filter(is_absent);

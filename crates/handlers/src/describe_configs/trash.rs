@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::trash::{check_enabled, kept_until};
+use ottla_metadata::trash::{check_enabled, kept_until, needed_brokers};
 use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
 use ottla_protocol::ResponseError;
@@ -41,6 +41,7 @@ pub(super) fn list(
         broker.authorize_quietly(context, Operation::Describe, Resource::Topic(&it.name))
     });
     topics.sort_by_key(|it| (&it.name, it.deleted_at));
+    let is_running = |id| image.cluster.broker(id).is_some_and(|it| it.is_active());
     let entries = topics.into_iter().map(|topic| {
         let id = topic.deletion.topic_id;
         let value = json!({
@@ -49,6 +50,7 @@ pub(super) fn list(
             "bytes": broker.partitions().logs().trash_size(id),
             "deleted": rfc3339(topic.deleted_at),
             "keptUntil": rfc3339(kept_until(topic, broker.config())),
+            "needs": Vec::from_iter(needed_brokers(topic, is_running).iter().map(|it| it.0)),
         });
         DescribeConfigsResourceResult::default()
             .with_name(StrBytes::from_string(id.to_string()))
