@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_protocol::ids::{Offset, TopicPartition};
+use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
 
 use super::connect::CommandError;
 use super::timestamp_unit::WrongUnit;
@@ -34,6 +34,11 @@ pub(super) enum Readers {
     /// As `Unknown`, but they may also be at expired records, which new readers skip. The log ends where a deletion can
     /// reach.
     Any,
+}
+
+/// A time on the command line.
+pub(super) fn time(text: &str) -> Result<Timestamp, String> {
+    ottla_client::place::parse_time(text, SystemClock.now())
 }
 
 /// A place on the command line. A number after `@` has to be a plausible time in milliseconds.

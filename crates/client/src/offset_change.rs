@@ -4,7 +4,7 @@
 //! One request is one *change*. It has an event for each topic, or several if the topic is wide:
 //!
 //! ```json
-//! {"change":"…","topics":1,"topicId":"…","partitions":2,"byConsumer":false,"offsets":[
+//! {"change":"…","topics":1,"topicId":"…","partitions":2,"by":"tool","offsets":[
 //!   {"partition":0,"before":700,"after":800},
 //!   {"partition":1,"before":5,"after":null,"finished":[[7,9]]}]}
 //! ```
@@ -29,6 +29,29 @@ pub struct MovedOffset {
     pub after: i64,
 }
 
+/// Who has made a change. A consumer that assigns its own partitions sends the same request as a tool.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Author {
+    #[default]
+    Tool,
+    /// It has committed what it has read.
+    Consumer,
+    /// It may be either.
+    Unknown,
+}
+
+impl Author {
+    const ALL: [Self; 3] = [Self::Tool, Self::Consumer, Self::Unknown];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Tool => "tool",
+            Self::Consumer => "consumer",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
 /// What one event has of a change.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ChangePart {
@@ -39,8 +62,7 @@ pub struct ChangePart {
     pub topic_id: String,
     /// The number of partitions that the change has in this topic.
     pub partitions: usize,
-    /// A consumer that assigns its own partitions has committed what it has read.
-    pub is_by_consumer: bool,
+    pub author: Author,
     pub offsets: Vec<MovedOffset>,
 }
 
@@ -113,7 +135,7 @@ impl ChangePart {
             "topics": self.topics,
             "topicId": self.topic_id,
             "partitions": self.partitions,
-            "byConsumer": self.is_by_consumer,
+            "by": self.author.name(),
             "offsets": Vec::from_iter(self.offsets.iter().map(MovedOffset::to_json)),
         })
     }
@@ -128,7 +150,8 @@ impl ChangePart {
             topics: count("topics")?,
             topic_id: data["topicId"].as_str()?.to_owned(),
             partitions: count("partitions")?,
-            is_by_consumer: data["byConsumer"] == true,
+            author: (Author::ALL.into_iter().find(|it| data["by"] == it.name()))
+                .unwrap_or(Author::Unknown),
             offsets: offsets.map(MovedOffset::from_json).collect::<Option<_>>()?,
         })
     }

@@ -5,9 +5,10 @@
 use std::collections::{BTreeMap, HashMap};
 
 use ottla_client::CLIENT_ID;
-use ottla_client::offset_change::{ChangePart, MovedOffset};
+use ottla_client::offset_change::{Author, ChangePart, MovedOffset};
 use ottla_node::broker::Broker;
 use ottla_node::request::RequestContext;
+use ottla_node::trail;
 use ottla_protocol::declared::group_position::GroupPosition;
 use ottla_protocol::declared::ottla_restore::RESTORING_CLIENT_ID;
 use ottla_protocol::messages::offset_commit_request::OffsetCommitRequest;
@@ -15,6 +16,7 @@ use ottla_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
 use ottla_protocol::messages::{GroupId, OffsetDeleteRequest, TopicName};
+use ottla_telemetry::events::outbox::ACTIVITY;
 use ottla_telemetry::events::words::{listed, quoted};
 use ottla_telemetry::events::{Action, NewEvent};
 use uuid::Uuid;
@@ -24,7 +26,7 @@ use uuid::Uuid;
 pub(super) struct OffsetChange {
     /// Each with its topic.
     pub(super) offsets: Vec<(String, MovedOffset)>,
-    pub(super) is_by_consumer: bool,
+    pub(super) author: Author,
 }
 
 /// The offsets of a commit that an administrator seems to make, in the order of the request; else none.
@@ -64,10 +66,14 @@ pub(super) async fn reset_by(
     if may_be_routine && !pairs.any(|it| it.is_some_and(|(from, to)| from > to)) {
         offsets.clear();
     }
-    OffsetChange {
-        offsets,
-        is_by_consumer,
-    }
+    let author = if is_tool {
+        Author::Tool
+    } else if is_by_consumer {
+        Author::Consumer
+    } else {
+        Author::Unknown
+    };
+    OffsetChange { offsets, author }
 }
 
 /// The offsets that a request is going to delete.
@@ -78,7 +84,7 @@ pub(super) async fn deleted_by(broker: &Broker, request: &OffsetDeleteRequest) -
     });
     OffsetChange {
         offsets: moves(broker, &request.group_id, wanted.collect()).await,
-        is_by_consumer: false,
+        author: Author::Tool,
     }
 }
 
@@ -121,7 +127,12 @@ async fn moves(
 
 impl OffsetChange {
     /// Record that a client has set these offsets.
-    pub(super) fn record_set(self, broker: &Broker, context: &RequestContext<'_>, group: &str) {
+    pub(super) async fn record_set(
+        self,
+        broker: &Broker,
+        context: &RequestContext<'_>,
+        group: &str,
+    ) {
         let shown = |offset: i64| match offset {
             ..0 => "none".to_owned(),
             _ => offset.to_string(),
@@ -134,19 +145,27 @@ impl OffsetChange {
             });
             let moves = listed(&Vec::from_iter(moves));
             NewEvent::new(Action::OffsetsSet, &format!("set {place}: {moves}"))
-        });
+        })
+        .await;
     }
 
     /// Record that a client has deleted these offsets.
-    pub(super) fn record_deleted(self, broker: &Broker, context: &RequestContext<'_>, group: &str) {
+    pub(super) async fn record_deleted(
+        self,
+        broker: &Broker,
+        context: &RequestContext<'_>,
+        group: &str,
+    ) {
         self.record(broker, context, group, |place, offsets| {
             let partitions = listed(&Vec::from_iter(offsets.iter().map(|it| it.partition)));
             let text = format!("deleted {place}, in the partitions {partitions}");
             NewEvent::new(Action::OffsetsDeleted, &text)
-        });
+        })
+        .await;
     }
 
-    fn record(
+    /// If a crash lost these events, an undo would revert the change before this one. So the response waits for them.
+    async fn record(
         self,
         broker: &Broker,
         context: &RequestContext<'_>,
@@ -172,7 +191,7 @@ impl OffsetChange {
                 topics,
                 topic_id: id.unwrap_or_default(),
                 partitions: offsets.len(),
-                is_by_consumer: self.is_by_consumer,
+                author: self.author,
                 offsets,
             };
             let place = format!(
@@ -184,6 +203,9 @@ impl OffsetChange {
                 let event = describe(&place, &part.offsets).data(part.to_json());
                 broker.record(context, event.group(group).topic(&topic));
             }
+        }
+        if self.author != Author::Consumer {
+            trail::wait_until_stored(broker, ACTIVITY).await;
         }
     }
 }

@@ -83,7 +83,7 @@ impl Handler for OffsetCommit {
         if !reset.offsets.is_empty() {
             let mut results = results.clone();
             (reset.offsets).retain(|_| results.next().is_some_and(|it| it.error_code == 0));
-            reset.record_set(broker, context, &group);
+            reset.record_set(broker, context, &group).await;
         }
         let partitions = (response.topics.iter_mut()).flat_map(|topic| &mut topic.partitions);
         for sent in partitions.filter(|partition| partition.error_code == 0) {

@@ -76,7 +76,7 @@ impl Handler for OffsetDelete {
             }
             (change.offsets)
                 .retain(|(topic, it)| deleted.contains(&(topic.as_str(), it.partition)));
-            change.record_deleted(broker, context, &group);
+            change.record_deleted(broker, context, &group).await;
             response.topics = merge(unknown, response.topics);
         }
         response

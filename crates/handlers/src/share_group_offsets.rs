@@ -351,7 +351,7 @@ impl Handler for AlterShareGroupOffsets {
                 change.offsets.push((topic.name().to_string(), moved));
             }
         }
-        change.record_set(broker, context, &group);
+        change.record_set(broker, context, &group).await;
         let epoch = altered.initialize.state_epoch;
         for keys in keys.chunks(CONCURRENT) {
             let marked = keys.iter().filter_map(|key| {
@@ -470,7 +470,7 @@ impl Handler for DeleteShareGroupOffsets {
                 change.offsets.push((name.to_string(), moved));
             }
         }
-        change.record_deleted(broker, context, &group);
+        change.record_deleted(broker, context, &group).await;
         let result = |name: &str, topic_id, error: Option<ResponseError>| {
             delete::DeleteShareGroupOffsetsResponseTopic {
                 topic_name: name.to_owned(),

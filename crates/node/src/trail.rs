@@ -1,6 +1,7 @@
 //! The audit trail: stores this node's events in the topic `__ottla_events`, and follows those of the other nodes.
 //!
-//! Whoever records an event only adds it to a bounded queue, so nothing but a clean stop ever waits for the topic.
+//! Whoever records an event only adds it to a bounded queue, so only a clean stop and a reset of offsets wait for the topic,
+//! and only briefly.
 //!
 //! | Module | Content |
 //! |---|---|
@@ -13,10 +14,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use ottla_client::{Brokers, ClientConfig};
+use ottla_config::topic_name::EVENTS_TOPIC;
 use ottla_protocol::declared::ottla_trail::OttlaTrailRequest;
 use ottla_runtime::computation::spawn;
 use ottla_telemetry::events::WriteError;
-use ottla_telemetry::events::outbox::{ACTIVITY, CHANGES};
+use ottla_telemetry::events::outbox::{ACTIVITY, CHANGES, Outbox};
 use tokio::time::{sleep, timeout};
 
 use self::writer::Writer;
@@ -29,6 +31,9 @@ mod writer;
 /// The time between two reads of the latest events, and for one read.
 const FOLLOW_PERIOD: Duration = Duration::from_secs(1);
 const READ_LIMIT: Duration = Duration::from_secs(5);
+
+/// How long a response may wait for its event.
+const STORE_LIMIT: Duration = Duration::from_secs(1);
 
 /// The part of a broker that stores events.
 pub struct Trail(Arc<Writer>);
@@ -68,6 +73,18 @@ impl Trail {
     /// Store the events that wait. Gives up within seconds, and then does nothing when it is called again.
     pub async fn flush(&self) {
         self.0.flush().await;
+    }
+}
+
+/// Wait until the events that were recorded for `partition` so far are stored, unless the topic does not work.
+pub async fn wait_until_stored(broker: &Broker, partition: usize) {
+    let events = &broker.telemetry.events;
+    let is_written =
+        broker.config.ottla.ottla_events_topic_enable && events.write_error().is_none();
+    if is_written && broker.has_topic(EVENTS_TOPIC) {
+        let end = events.with_outbox(Outbox::end);
+        let stored = events.until(|outbox| !outbox.has_any_before(partition, end));
+        let _left_in_the_queue = timeout(STORE_LIMIT, stored).await;
     }
 }
 

@@ -6,6 +6,7 @@ use ottla_protocol::declared::alter_share_group_offsets::{
 };
 use ottla_protocol::declared::group_position::OffsetRange;
 use ottla_tests::TestBroker;
+use ottla_tests::groups::GroupMember;
 use ottla_tests::transactions::{TransactionalProducer, Version};
 
 use super::{Shell, TIMEOUT_MS};
@@ -79,6 +80,31 @@ async fn a_reset_of_wide_topics_is_undone_after_a_restart() {
     shell.fails(undo, 1, "group was deleted").await;
     let never = "ottla group reset other --undo";
     shell.fails(never, 1, "nothing to undo").await;
+}
+
+#[tokio::test]
+async fn an_undo_does_not_guess_whether_a_commit_was_a_reset() {
+    let broker = TestBroker::start().await;
+    let shell = Shell::new(&broker);
+    shell.ok("seq 9 | ottla produce t").await;
+    shell.reset("g --offsets t:0=7").await;
+    shell.reset("g --offsets t:0=2").await;
+    let events = shell.ok("ottla cluster events --group g --limit 1").await;
+    let time = events.split_whitespace().next().unwrap();
+    let undo = "ottla group reset g --undo --execute";
+
+    // It never joins, like a consumer that assigns its own partitions.
+    let mut client = GroupMember::new(broker.client().await, "g", 10_000).await;
+    assert_eq!(client.commit(0, 3).await, 0);
+    shell.fails(undo, 1, "unclear which reset").await;
+    shell.reset(&format!("g --undo={time}")).await;
+    assert_eq!(shell.offsets("g").await, "t,0,7\n");
+
+    // A step back is a reset. The next step forward on that connection has no event.
+    assert_eq!(client.commit(0, 1).await, 0);
+    shell.ok("ottla group reset g --undo").await;
+    assert_eq!(client.commit(0, 5).await, 0);
+    shell.fails(undo, 1, "unclear which reset").await;
 }
 
 #[tokio::test]

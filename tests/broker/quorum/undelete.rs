@@ -181,3 +181,29 @@ fn a_new_topic_with_the_same_name_leaves_the_offsets_alone_and_a_purge_is_final(
         });
     }
 }
+
+#[test]
+fn a_broker_with_the_only_copy_of_a_deleted_topic_is_not_decommissioned() {
+    let nodes = cluster();
+    eventually(|| nodes[0].ask("topic create lone -p 6 -r 1", ""));
+    nodes[0].ask("topic delete lone t", "").unwrap();
+    let plan = "cluster decommission 3 --force";
+    let refusal = nodes[0].ask(&format!("{plan} --execute"), "").unwrap_err();
+    assert!(refusal.contains("deleted topics: lone."), "{refusal}");
+    nodes[0].ask("topic purge lone", "").unwrap();
+    eventually(|| nodes[0].ask(plan, ""));
+}
+
+#[test]
+fn a_reset_is_undone_although_all_nodes_were_killed_right_after_it() {
+    let mut nodes = cluster();
+    nodes[0].ask("produce t", "a\nb\nc\n").unwrap();
+    for offset in 0..3 {
+        let reset = format!("group reset g --offsets t:0={offset} --execute");
+        eventually(|| nodes[0].ask(&reset, ""));
+    }
+    nodes.iter_mut().for_each(Node::kill);
+    start(&mut nodes);
+    let undone = eventually(|| nodes[0].ask("group reset g --undo --export", ""));
+    assert_eq!(undone, "t,0,1\n");
+}

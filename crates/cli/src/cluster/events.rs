@@ -5,12 +5,10 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
-use ottla_client::place::parse_time;
 use ottla_client::{Client, ClientError, Connection, check};
 use ottla_protocol::declared::ottla_events::{EventFilter, OttlaEventsRequest};
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::messages::BrokerId;
-use ottla_runtime::clock::{Clock, SystemClock};
 use ottla_telemetry::events::search::{Found, MAX_LIMIT, OFFSET_CHANGES, principal};
 use ottla_telemetry::events::words::quoted;
 use ottla_telemetry::events::{Action, Event, to_json};
@@ -19,6 +17,7 @@ use tokio::time::timeout;
 
 use crate::connect::{CommandError, notice};
 use crate::exit::Exit;
+use crate::place::time;
 use crate::printable::printable;
 
 /// How long a broker may take. It searches for three seconds at most.
@@ -49,10 +48,6 @@ pub(crate) struct FilterArgs {
     /// Show at most this many events, the newest ones
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_LIMIT)))]
     limit: u16,
-}
-
-fn time(text: &str) -> Result<Timestamp, String> {
-    parse_time(text, SystemClock.now())
 }
 
 /// Prints the events, the oldest first.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::{ArgGroup, Args};
 use ottla_client::{Client, Selection, topic_partition};
 use ottla_protocol::declared::group_position::GroupPosition;
-use ottla_protocol::ids::{Offset, TopicPartition};
+use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
 use ottla_runtime::computation::in_order::InOrder;
 use serde_json::json;
 
@@ -73,9 +73,9 @@ struct Target {
     #[arg(long, value_name = "FILE", alias = "import")]
     from_file: Option<PathBuf>,
     /// Go back to the offsets before the last reset or delete-offsets, whichever tool made it. A second undo reverts
-    /// the first
-    #[arg(long)]
-    undo: bool,
+    /// the first. With TIME, go back to those before the last reset up to that time
+    #[arg(long, value_name = "TIME", require_equals = true, value_parser = place::time)]
+    undo: Option<Option<Timestamp>>,
 }
 
 fn exact_offset(text: &str) -> Result<(TopicPartition, Offset), &'static str> {
@@ -174,8 +174,8 @@ async fn plan(
 ) -> Result<Plan, CommandError> {
     let target = &args.target;
     let mut current = positions::read(client, &group).await?;
-    let mut new = if target.undo {
-        let previous = undo::previous(client, &group, selected, &current.positions).await?;
+    let mut new = if let Some(until) = target.undo {
+        let previous = undo::previous(client, &group, selected, until, &current.positions).await?;
         within_logs(client, previous).await?
     } else if !exact.is_empty() {
         let exact = exact.into_iter();
@@ -192,10 +192,10 @@ async fn plan(
             (None, None) => committed(&group, selected, &current)?,
         }
     };
-    if !target.undo {
+    if target.undo.is_none() {
         keep_finished(&current.positions, &mut new);
     }
-    if !current.is_share && current.positions.is_empty() && !target.undo {
+    if !current.is_share && current.positions.is_empty() && target.undo.is_none() {
         current.is_share = args.share || has_share_configs(client, &group).await;
         let creates = if current.is_share {
             "a share group"

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::offset_change::{ChangePart, MovedOffset};
+use ottla_client::offset_change::{Author, ChangePart, MovedOffset};
 use ottla_client::{Client, topic_partition};
 use ottla_protocol::ids::{Timestamp, TopicId, TopicPartition};
 use ottla_telemetry::events::{Action, Event};
@@ -34,22 +34,49 @@ struct Change {
     time_ms: i64,
     topic_ids: BTreeMap<String, String>,
     offsets: BTreeMap<TopicPartition, MovedOffset>,
+    author: Author,
+    /// The events have an earlier change in a selected partition.
+    has_earlier: bool,
 }
 
-/// The last change in a `selected` partition. The newest of the `events` comes first.
-fn last_change(events: &[Event], selected: &Selected) -> Result<Change, Obstacle> {
+impl Change {
+    /// The number of partitions whose offset is no longer the one that this change has set.
+    fn moved_on(&self, current: &Positions) -> usize {
+        let offsets = self.offsets.iter();
+        let offset = |partition| current.get(partition).map_or(-1, |it| it.offset);
+        (offsets.filter(|(partition, moved)| offset(*partition) != moved.after)).count()
+    }
+
+    /// Whether another reset may be the last one. A step forward by an unknown client may be a consumer's commit, and
+    /// its further steps forward have no events.
+    fn is_doubtful(&self, current: &Positions) -> bool {
+        let goes_back =
+            |it: &MovedOffset| it.before.as_ref().is_some_and(|at| at.offset > it.after);
+        let may_hide_earlier = self.has_earlier && !self.offsets.values().any(goes_back);
+        self.author == Author::Unknown && (may_hide_earlier || self.moved_on(current) > 0)
+    }
+}
+
+/// The last change in a `selected` partition up to `until_ms`. The newest of the `events` comes first.
+fn last_change(events: &[Event], selected: &Selected, until_ms: i64) -> Result<Change, Obstacle> {
     let parts = Vec::from_iter(events.iter().map(|event| {
         let part = event.data.as_ref().and_then(|it| ChangePart::parse(&it.0));
         (event, event.topic.as_deref().unwrap_or_default(), part)
     }));
+    let is_candidate = |topic: &str, part: &ChangePart| {
+        let is_selected = |it: &MovedOffset| selected.has(&topic_partition(topic, it.partition));
+        part.author != Author::Consumer && part.offsets.iter().any(is_selected)
+    };
     let mut last = None;
     for (event, topic, part) in &parts {
         if event.action == Action::GroupDeleted.name() {
             return Err(Obstacle::GroupDeleted);
         }
+        if event.time_ms > until_ms {
+            continue;
+        }
         let part = part.as_ref().ok_or(Obstacle::NoData)?;
-        let is_selected = |it: &MovedOffset| selected.has(&topic_partition(topic, it.partition));
-        if !part.is_by_consumer && part.offsets.iter().any(is_selected) {
+        if is_candidate(topic, part) {
             last = Some((event.time_ms, part));
             break;
         }
@@ -57,13 +84,16 @@ fn last_change(events: &[Event], selected: &Selected) -> Result<Change, Obstacle
     let (time_ms, last) = last.ok_or(Obstacle::NoChange)?;
     let mut change = Change {
         time_ms,
+        author: last.author,
         ..Change::default()
     };
     let mut missing = BTreeMap::new();
     for (_, topic, part) in &parts {
-        let Some(part) = part.as_ref().filter(|it| it.change == last.change) else {
+        let Some(part) = part else { continue };
+        if part.change != last.change {
+            change.has_earlier |= is_candidate(topic, part);
             continue;
-        };
+        }
         let left = missing.entry(*topic).or_insert(part.partitions);
         *left = left.saturating_sub(part.offsets.len());
         for moved in &part.offsets {
@@ -82,18 +112,28 @@ fn last_change(events: &[Event], selected: &Selected) -> Result<Change, Obstacle
     Ok(change)
 }
 
-/// The positions before the last change. A partition that had none gets a negative offset.
+/// The positions before the last change, or the last one up to `until`. A partition that had none gets a negative offset.
 pub(super) async fn previous(
     client: &Client,
     group: &str,
     selected: &Selected,
+    until: Option<Timestamp>,
     current: &Positions,
 ) -> Result<Positions, CommandError> {
     let failed = |reason: &dyn std::fmt::Display| {
         CommandError::Failed(format!("nothing to undo in group {group}: {reason}"))
     };
     let events = events::offset_changes(client, group).await?;
-    let change = last_change(&events, selected).map_err(|it| failed(&it))?;
+    let until_ms = until.map_or(i64::MAX, |it| it.0);
+    let change = last_change(&events, selected, until_ms).map_err(|it| failed(&it))?;
+    let time = rfc3339(Timestamp(change.time_ms));
+    if until.is_none() && change.is_doubtful(current) {
+        return Err(CommandError::Failed(format!(
+            "it is unclear which reset of group {group} was the last: the client that set its offsets at {time} may be a \
+             tool or a consumer. Undo that change with --undo={time}, or take the time of another one from \
+             `ottla cluster events --group {group}`"
+        )));
+    }
     let names = Vec::from_iter(change.topic_ids.keys().cloned());
     for topic in client.metadata(Some(&names), false).await?.topics {
         let name = topic.name.unwrap_or_default().0.to_string();
@@ -103,14 +143,10 @@ pub(super) async fn previous(
             )));
         }
     }
-    let time = rfc3339(Timestamp(change.time_ms));
     notice(&format!(
         "the new offsets of group {group} are those from before its reset at {time}"
     ));
-    let has_moved = |(partition, moved): &(&TopicPartition, &MovedOffset)| {
-        current.get(*partition).map_or(-1, |it| it.offset) != moved.after
-    };
-    if let count @ 1.. = change.offsets.iter().filter(has_moved).count() {
+    if let count @ 1.. = change.moved_on(current) {
         notice(&format!(
             "the group has moved on since then in {count} of the partitions, and that is undone too"
         ));
@@ -138,7 +174,11 @@ mod tests {
             change: change.to_string(),
             topics: 2,
             partitions: 2,
-            is_by_consumer: change < 0,
+            author: if change < 0 {
+                Author::Consumer
+            } else {
+                Author::Tool
+            },
             offsets: partitions.iter().map(moved).collect(),
             ..ChangePart::default()
         };
@@ -154,7 +194,7 @@ mod tests {
     fn only_a_whole_change_is_undone() {
         let found = |events: &[Event], topics: &[&str]| {
             let topics = Vec::from_iter(topics.iter().map(|it| it.to_string()));
-            let change = last_change(events, &Selected::parse(&topics).unwrap())?;
+            let change = last_change(events, &Selected::parse(&topics).unwrap(), i64::MAX)?;
             Ok((change.time_ms, change.offsets.len()))
         };
         let events = [

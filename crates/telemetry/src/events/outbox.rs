@@ -88,6 +88,17 @@ impl Outbox {
         queues.map(|queue| queue.events.len()).sum()
     }
 
+    /// The position after all events so far.
+    pub fn end(&self) -> i64 {
+        self.next
+    }
+
+    /// Whether an event before the position `end` waits for this partition.
+    pub fn has_any_before(&self, partition: usize, end: i64) -> bool {
+        let oldest = self.queues[partition].events.front();
+        oldest.is_some_and(|(position, _)| *position < end)
+    }
+
     /// The events stay until they are removed.
     pub fn batch(&self, partitions: Range<usize>) -> Batch {
         let most = BATCH_BYTES / FIXED_BYTES + 1;
