@@ -20,6 +20,9 @@ pub(crate) enum Json {
 
 pub(crate) type Members = Vec<(String, Json)>;
 
+/// Up to this many members, comparing a name with all others is faster than hashing it.
+const FEW_MEMBERS: usize = 32;
+
 /// An object of the members that are not null.
 pub(crate) fn object<const N: usize>(members: [(&str, Json); N]) -> Json {
     let members = members.into_iter().filter(|(_, value)| !value.is_null());
@@ -45,11 +48,14 @@ impl Json {
     /// twice, because one of its values would be lost.
     pub(crate) fn parse_value(bytes: &[u8]) -> Result<Self, String> {
         let bytes = ottla_text::strip_bom(bytes);
-        serde_json::from_slice::<IgnoredAny>(bytes).map_err(|error| error.to_string())?;
         let builder = || Builder {
             rest: bytes,
             allows_repeats: false,
         };
+        if let Ok(value) = builder().build(bytes) {
+            return Ok(value);
+        }
+        serde_json::from_slice::<IgnoredAny>(bytes).map_err(|error| error.to_string())?;
         // serde_json refuses numbers near the largest double and beyond, so it gets zeros in their places.
         let (mut numbers, mut masked) = (builder(), bytes.to_vec());
         while let digits @ [_, ..] = numbers.next_digits() {
@@ -223,6 +229,27 @@ pub(crate) fn quoted_len(bytes: &[u8]) -> usize {
     bytes.len().min(at + 1)
 }
 
+/// The number of bytes before the first quote, backslash or control character, which a JSON string has to escape.
+#[inline]
+pub fn plain_json_len(bytes: &[u8]) -> usize {
+    const ONES: u64 = u64::MAX / 0xff;
+    // Sets the high bit of each byte below the limit. A borrow can mark others too, but only after the first such byte.
+    let below = |word: u64, limit: u8| word.wrapping_sub(ONES * u64::from(limit)) & !word;
+    let equal = |word: u64, byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
+    let (words, tail) = bytes.as_chunks::<8>();
+    for (index, word) in words.iter().enumerate() {
+        let word = u64::from_le_bytes(*word);
+        let marks = (below(word, b' ') | equal(word, b'"') | equal(word, b'\\')) & (ONES << 7);
+        if marks != 0 {
+            return index * 8 + marks.trailing_zeros() as usize / 8;
+        }
+    }
+    let plain = tail
+        .iter()
+        .take_while(|it| !matches!(**it, ..b' ' | b'"' | b'\\'));
+    words.len() * 8 + plain.count()
+}
+
 /// Builds the tree.
 struct Builder<'a> {
     /// The input after the last number, from which it takes the digits of the next one.
@@ -257,7 +284,7 @@ impl<'a> Builder<'a> {
         let len = self
             .rest
             .iter()
-            .take_while(|it| b"0123456789+-.eE".contains(it))
+            .take_while(|it| matches!(it, b'0'..=b'9' | b'+' | b'-' | b'.' | b'e' | b'E'))
             .count();
         let digits;
         (digits, self.rest) = self.rest.split_at(len);
@@ -314,11 +341,18 @@ impl<'de> Visitor<'de> for &mut Builder<'_> {
 
     /// As in Java, a repeated name keeps its first place and gets its last value.
     fn visit_map<A: MapAccess<'de>>(self, mut input: A) -> Result<Json, A::Error> {
-        let (mut members, mut places) = (Members::new(), HashMap::new());
+        let mut members = Members::new();
+        let mut places = HashMap::<String, usize>::new();
         while let Some(name) = input.next_key::<String>()? {
             let value = input.next_value_seed(&mut *self)?;
-            let place = *places.entry(name.clone()).or_insert(members.len());
-            match members.get_mut(place) {
+            let place = if members.len() < FEW_MEMBERS {
+                members.iter().position(|(known, _)| *known == name)
+            } else {
+                let added = members.iter().enumerate().skip(places.len());
+                places.extend(added.map(|(place, (known, _))| (known.clone(), place)));
+                places.get(&name).copied()
+            };
+            match place.and_then(|it| members.get_mut(it)) {
                 Some((_, old)) if self.allows_repeats => *old = value,
                 Some(_) => return Err(A::Error::custom(format!("{} occurs twice", Quoted(&name)))),
                 None => members.push((name, value)),
@@ -331,28 +365,33 @@ impl<'de> Visitor<'de> for &mut Builder<'_> {
 /// A string with the escapes that Java's Jackson writes.
 pub(crate) struct Quoted<'a>(pub(crate) &'a str);
 
-impl Display for Quoted<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_char('"')?;
+impl Quoted<'_> {
+    /// Generic, so that writing to a `String` bypasses the formatter's dynamic calls.
+    pub(crate) fn write_to(&self, out: &mut impl Write) -> fmt::Result {
+        out.write_char('"')?;
         let mut rest = self.0;
-        while let Some(at) = rest
-            .bytes()
-            .position(|it| matches!(it, ..b' ' | b'"' | b'\\'))
-        {
-            f.write_str(&rest[..at])?;
-            match rest.as_bytes()[at] {
-                b'"' => f.write_str("\\\""),
-                b'\\' => f.write_str("\\\\"),
-                b'\n' => f.write_str("\\n"),
-                b'\r' => f.write_str("\\r"),
-                b'\t' => f.write_str("\\t"),
-                8 => f.write_str("\\b"),
-                12 => f.write_str("\\f"),
-                other => write!(f, "\\u{other:04X}"),
+        loop {
+            let at = plain_json_len(rest.as_bytes());
+            out.write_str(&rest[..at])?;
+            match rest.as_bytes().get(at).copied() {
+                None => return out.write_char('"'),
+                Some(b'"') => out.write_str("\\\""),
+                Some(b'\\') => out.write_str("\\\\"),
+                Some(b'\n') => out.write_str("\\n"),
+                Some(b'\r') => out.write_str("\\r"),
+                Some(b'\t') => out.write_str("\\t"),
+                Some(8) => out.write_str("\\b"),
+                Some(12) => out.write_str("\\f"),
+                Some(other) => write!(out, "\\u{other:04X}"),
             }?;
             rest = &rest[at + 1..];
         }
-        write!(f, "{rest}\"")
+    }
+}
+
+impl Display for Quoted<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write_to(f)
     }
 }
 
@@ -416,5 +455,40 @@ impl<T: Into<Self>> From<Option<T>> for Json {
 impl<T: Into<Self>> FromIterator<T> for Json {
     fn from_iter<I: IntoIterator<Item = T>>(items: I) -> Self {
         Self::Array(items.into_iter().map(Into::into).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_text_ends_at_the_first_byte_that_needs_an_escape() {
+        let is_plain = |byte: &&u8| !matches!(**byte, ..b' ' | b'"' | b'\\');
+        for filler in [b' ', b'#', b']', 0x80, 0xff] {
+            for byte in 0..=u8::MAX {
+                for at in 0..19 {
+                    let mut bytes = [filler; 19];
+                    bytes[at] = byte;
+                    let expected = bytes.iter().take_while(is_plain).count();
+                    assert_eq!(plain_json_len(&bytes), expected, "{bytes:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_repeated_name_is_found_in_an_object_of_any_size() {
+        for count in 1..FEW_MEMBERS + 4 {
+            let members = Vec::from_iter((0..count).map(|it| format!("\"m{it}\":0"))).join(",");
+            for repeated in 0..count {
+                let text = format!("{{{members},\"m{repeated}\":1}}");
+                let json = Json::parse(text.as_bytes()).unwrap();
+                assert_eq!(json.members().len(), count);
+                assert_eq!(json.members()[repeated].1, Json::from(1));
+                let error = Json::parse_value(text.as_bytes()).unwrap_err();
+                assert!(error.contains("occurs twice"), "{error}");
+            }
+        }
     }
 }

@@ -40,6 +40,7 @@ pub mod wire;
 pub use admission::SubjectStrategy;
 pub use definition::Definition;
 pub use error::{Code, Error};
+pub use json::plain_json_len;
 pub use record::{PLACEHOLDER, Record, TOPIC};
 pub use schema::{Format, Schema};
 pub use state::State;
