@@ -133,14 +133,18 @@ impl PartialOrd for Number {
 /// `f32` or `f64`.
 pub(crate) trait Float: Copy + Debug + FromStr + Into<f64> + LowerExp {
     const NAME: &'static str;
+    /// Every decimal number of up to this many digits comes back unchanged.
+    const EXACT_DIGITS: usize;
 }
 
 impl Float for f32 {
     const NAME: &'static str = "float";
+    const EXACT_DIGITS: usize = Self::DIGITS as usize;
 }
 
 impl Float for f64 {
     const NAME: &'static str = "double";
+    const EXACT_DIGITS: usize = Self::DIGITS as usize;
 }
 
 /// The words for what JSON has no number for.
@@ -151,7 +155,12 @@ pub(crate) const NOT_FINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
 pub(crate) fn float<T: Float>(text: &str) -> Result<T, Fault> {
     let no_number = || format!("expected {}, found \"{text}\"", T::NAME);
     let nearest: T = text.parse().map_err(|_| no_number())?;
-    if NOT_FINITE.contains(&text) {
+    // Without an exponent, a short number can neither overflow nor be subnormal.
+    let is_short = text
+        .bytes()
+        .all(|it| matches!(it, b'0'..=b'9' | b'.' | b'-'))
+        && text.bytes().filter(u8::is_ascii_digit).count() <= T::EXACT_DIGITS;
+    if is_short || NOT_FINITE.contains(&text) {
         return Ok(nearest);
     }
     let (given, wide) = (Number::parse(text).ok_or_else(no_number)?, nearest.into());
@@ -187,5 +196,27 @@ pub(crate) fn float_json<T: Float>(number: T) -> String {
     match format!("{number:?}") {
         digits if number.into().is_finite() => digits,
         word => format!("\"{}\"", word.replace("inf", "Infinity")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::testing::{Random, seeds};
+
+    use super::*;
+
+    #[test]
+    fn an_exponent_of_zero_changes_no_verdict() {
+        for seed in seeds(2000) {
+            let mut random = Random(seed);
+            let len = 2 + random.index(17);
+            let mut text: String = (0..len)
+                .map(|_| char::from(b'0' + random.index(10) as u8))
+                .collect();
+            text.insert(1 + random.index(len - 1), '.');
+            let long = format!("{text}e0");
+            assert_eq!(float::<f32>(&text).ok(), float::<f32>(&long).ok(), "{text}");
+            assert_eq!(float::<f64>(&text).ok(), float::<f64>(&long).ok(), "{text}");
+        }
     }
 }
