@@ -7,6 +7,9 @@ use crate::limits::{MAX_DEPTH, MAX_STEPS};
 use crate::number::{NOT_FINITE, float};
 use crate::wire::write_long;
 
+/// Room for a small record, which would otherwise grow its buffer several times.
+const USUAL_BYTES: usize = 256;
+
 struct Encoder<'a> {
     schema: &'a Avro,
     out: Vec<u8>,
@@ -24,7 +27,7 @@ impl Avro {
         }
         let mut encoder = Encoder {
             schema: self,
-            out: Vec::new(),
+            out: Vec::with_capacity(USUAL_BYTES),
             work: Work::default(),
             is_default: false,
         };
@@ -147,10 +150,14 @@ impl Encoder<'_> {
         }
         let (start, mut fault) = (self.out.len(), None);
         for (index, value) in attempts {
+            // Most unions begin with null, whose fault would be built only to be dropped.
+            if matches!(types[branches[index]].kind, Kind::Null) && !value.is_null() {
+                self.work.spend(1)?;
+                continue;
+            }
             self.count(index);
             match self.value(branches[index], value, depth) {
                 Ok(()) => return Ok(()),
-                Err(_) if matches!(types[branches[index]].kind, Kind::Null) => {}
                 Err(other) => fault = fault.or(Some(other)),
             }
             self.out.truncate(start);
@@ -159,24 +166,34 @@ impl Encoder<'_> {
     }
 
     fn record(&mut self, record: &Record, value: &Json, depth: usize) -> Verdict {
-        for (name, _) in value.members() {
-            require!(
-                record.positions.contains_key(name),
-                "the schema has no field {name}"
-            );
+        let mut given = Vec::with_capacity(value.members().len());
+        for (index, (name, member)) in value.members().iter().enumerate() {
+            // Members usually come in the order of the fields, which saves the lookup.
+            let position = match record.fields.get(index) {
+                Some(field) if field.name == *name => Some(index),
+                _ => record.positions.get(name).copied(),
+            };
+            let position = position.ok_or_else(|| format!("the schema has no field {name}"))?;
+            given.push((position, member));
         }
-        let given = value.by_name();
-        record.fields.iter().try_for_each(|field| {
-            let name = field.name.as_str();
-            let value = given.get(name).copied().or(field.default.as_ref());
-            let value =
-                value.ok_or_else(|| format!("the field {name} is missing, and has no default"))?;
-            let was_default = self.is_default;
-            self.is_default |= !given.contains_key(name);
-            let verdict = self.value(field.of_type, value, depth + 1);
-            self.is_default = was_default;
-            verdict.map_err(|fault| fault.within(name))
-        })
+        given.sort_unstable_by_key(|(position, _)| *position);
+        let mut given = given.into_iter().peekable();
+        record
+            .fields
+            .iter()
+            .enumerate()
+            .try_for_each(|(position, field)| {
+                let name = field.name.as_str();
+                let member = given.next_if(|(at, _)| *at == position).map(|(_, it)| it);
+                let value = member.or(field.default.as_ref());
+                let value = value
+                    .ok_or_else(|| format!("the field {name} is missing, and has no default"))?;
+                let was_default = self.is_default;
+                self.is_default |= member.is_none();
+                let verdict = self.value(field.of_type, value, depth + 1);
+                self.is_default = was_default;
+                verdict.map_err(|fault| fault.within(name))
+            })
     }
 
     fn block(
