@@ -11,10 +11,41 @@ use crate::limits::MAX_DECODED_BYTES;
 pub(crate) struct Output(String);
 
 impl Output {
+    /// With room for the JSON of a usual payload of this length.
+    pub(crate) fn for_payload(len: usize) -> Self {
+        Self(String::with_capacity(MAX_DECODED_BYTES.min(len + 128)))
+    }
+
     pub(crate) fn put(&mut self, text: &dyn Display) -> Verdict {
-        let is_written = write!(self.0, "{text}").is_ok();
+        let written = write!(self.0, "{text}");
+        self.check(written)
+    }
+
+    /// As [`Self::put`], without the cost of formatting.
+    pub(crate) fn push(&mut self, text: &str) -> Verdict {
+        self.0.push_str(text);
+        self.check(Ok(()))
+    }
+
+    /// The name of a member, and its colon.
+    pub(crate) fn name(&mut self, name: &str) -> Verdict {
+        let written = Quoted(name).write_to(&mut self.0);
+        self.0.push(':');
+        self.check(written)
+    }
+
+    /// A stored string, as [`Text`] shows it.
+    pub(crate) fn text(&mut self, bytes: &[u8]) -> Verdict {
+        let Ok(text) = str::from_utf8(bytes) else {
+            return self.put(&Text(bytes));
+        };
+        let written = Quoted(text).write_to(&mut self.0);
+        self.check(written)
+    }
+
+    fn check(&self, written: fmt::Result) -> Verdict {
         require!(
-            is_written && self.0.len() <= MAX_DECODED_BYTES,
+            written.is_ok() && self.0.len() <= MAX_DECODED_BYTES,
             "the value has more than {} MiB as JSON",
             MAX_DECODED_BYTES >> 20
         );
@@ -26,7 +57,8 @@ impl Output {
         if self.0.ends_with(',') {
             self.0.pop();
         }
-        self.put(&bracket)
+        self.0.push(bracket);
+        self.check(Ok(()))
     }
 }
 
@@ -41,9 +73,6 @@ pub(crate) struct Text<'a>(pub(crate) &'a [u8]);
 
 impl Display for Text<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Ok(text) = str::from_utf8(self.0) {
-            return Quoted(text).fmt(f);
-        }
         let escape = |valid: &str| {
             let quoted = Quoted(valid).to_string();
             quoted[1..quoted.len() - 1].to_owned()

@@ -3,12 +3,10 @@
 //! This is Avro's own JSON encoding, with two changes for people: an optional value is not wrapped in an object with the
 //! name of its type, and a decimal is a number.
 
-use std::fmt::Display;
-
 use super::{Avro, Kind, Record, Type, TypeId};
 use crate::comparison::{Fault, Verdict, require};
 use crate::json::{Json, Quoted};
-use crate::json_output::{Output, Text};
+use crate::json_output::Output;
 use crate::limits::MAX_DEPTH;
 use crate::number::float_json;
 use crate::wire::read_long;
@@ -49,7 +47,7 @@ impl Avro {
             writer: self,
             reader: reader.unwrap_or(self),
             input,
-            out: Output::default(),
+            out: Output::for_payload(input.len()),
         };
         let (root, wanted) = (&self.types[self.root], reader.map(|it| it.root));
         // Confluent's serializers write plain bytes without their length.
@@ -90,21 +88,23 @@ impl<'a> Decoder<'a> {
         let reading = self.resolve(written, wanted)?;
         let wanted = reading.map(|it| &it.kind);
         match &written.kind {
-            Kind::Null | Kind::Undefined | Kind::Union(_) => self.put(&"null"),
-            Kind::Boolean => self.array().and_then(|[byte]| self.put(&(byte != 0))),
+            Kind::Null | Kind::Undefined | Kind::Union(_) => self.out.push("null"),
+            Kind::Boolean => self
+                .array()
+                .and_then(|[byte]| self.out.push(if byte == 0 { "false" } else { "true" })),
             Kind::Int | Kind::Long => {
                 let number = read_long(&mut self.input)?;
                 if let Some(reading) = reading {
                     reading.reads_value(written, &|| Json::Number(number.to_string()))?;
                 }
-                self.put(&number)
+                self.out.put(&number)
             }
             Kind::Float => self
                 .array()
-                .and_then(|it| self.put(&float_json(f32::from_le_bytes(it)))),
+                .and_then(|it| self.out.push(&float_json(f32::from_le_bytes(it)))),
             Kind::Double => self
                 .array()
-                .and_then(|it| self.put(&float_json(f64::from_le_bytes(it)))),
+                .and_then(|it| self.out.push(&float_json(f64::from_le_bytes(it)))),
             Kind::Bytes | Kind::String => self
                 .count()
                 .and_then(|len| self.bytes(written, reading, len)),
@@ -113,12 +113,12 @@ impl<'a> Decoder<'a> {
                 let index = self.count()?;
                 let Some(symbol) = values.symbols.get(index) else {
                     require!(wanted.is_none(), "the enum has no symbol number {index}");
-                    return self.put(&index);
+                    return self.out.put(&index);
                 };
                 if let Some(Kind::Enum(known)) = wanted {
                     known.reads(symbol)?;
                 }
-                self.put(&Quoted(symbol))
+                self.out.put(&Quoted(symbol))
             }
             Kind::Array(items) => self.blocks(*items, false, wanted, depth),
             Kind::Map(values) => self.blocks(*values, true, wanted, depth),
@@ -145,26 +145,28 @@ impl<'a> Decoder<'a> {
         if matches!(branch.kind, Kind::Null) || self.writer.is_optional(branches) {
             return self.value(id, wanted, depth);
         }
-        self.put(&format_args!("{{{}:", Quoted(&branch.name)))?;
+        self.out.put(&format_args!("{{{}:", Quoted(&branch.name)))?;
         self.value(id, wanted, depth + 1)?;
-        self.put(&'}')
+        self.out.push("}")
     }
 
     fn record(&mut self, record: &Record, wanted: Option<&Kind>, depth: usize) -> Verdict {
-        let mut targets = vec![None; record.fields.len()];
+        let mut targets = Vec::new();
         if let Some(Kind::Record(wanted)) = wanted {
+            targets.resize(record.fields.len(), None);
             for field in &wanted.fields {
                 if let Some(position) = field.position_in(record)? {
                     targets[position] = Some(field.of_type);
                 }
             }
         }
-        self.put(&'{')?;
-        for (field, target) in record.fields.iter().zip(targets) {
-            self.put(&format_args!("{}:", Quoted(&field.name)))?;
+        self.out.push("{")?;
+        for (position, field) in record.fields.iter().enumerate() {
+            let target = targets.get(position).copied().flatten();
+            self.out.name(&field.name)?;
             self.value(field.of_type, target, depth + 1)
                 .map_err(|fault| fault.within(&field.name))?;
-            self.put(&',')?;
+            self.out.push(",")?;
         }
         self.out.close('}')
     }
@@ -180,7 +182,7 @@ impl<'a> Decoder<'a> {
             Some(Kind::Array(inner) | Kind::Map(inner)) => Some(*inner),
             _ => None,
         };
-        self.put(&if has_keys { '{' } else { '[' })?;
+        self.out.push(if has_keys { "{" } else { "[" })?;
         loop {
             let count = read_long(&mut self.input)?;
             match count {
@@ -192,17 +194,17 @@ impl<'a> Decoder<'a> {
             for _ in 0..count.unsigned_abs() {
                 if has_keys {
                     self.string()?;
-                    self.put(&':')?;
+                    self.out.push(":")?;
                 }
                 self.value(items, wanted, depth + 1)?;
-                self.put(&',')?;
+                self.out.push(",")?;
             }
         }
     }
 
     fn string(&mut self) -> Verdict {
         let bytes = self.count().and_then(|len| self.take(len))?;
-        self.put(&Text(bytes))
+        self.out.text(bytes)
     }
 
     fn bytes(&mut self, of_type: &Type, reading: Option<&Type>, len: usize) -> Verdict {
@@ -211,9 +213,9 @@ impl<'a> Decoder<'a> {
             reading.reads_bytes(of_type, bytes)?;
         }
         match of_type.decimal_digits(bytes) {
-            _ if matches!(of_type.kind, Kind::String) => self.put(&Text(bytes)),
-            Some(digits) => self.put(&digits),
-            None => self.put(&Quoted(
+            _ if matches!(of_type.kind, Kind::String) => self.out.text(bytes),
+            Some(digits) => self.out.push(&digits),
+            None => self.out.put(&Quoted(
                 &bytes.iter().copied().map(char::from).collect::<String>(),
             )),
         }
@@ -234,9 +236,5 @@ impl<'a> Decoder<'a> {
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Fault> {
         self.take(N)
             .map(|bytes| std::array::from_fn(|index| bytes[index]))
-    }
-
-    fn put(&mut self, text: &dyn Display) -> Verdict {
-        self.out.put(text)
     }
 }

@@ -92,11 +92,14 @@ fn add<'a>(field: &Field, value: Wire<'a>, values: &mut Vec<Wire<'a>>) -> Option
 }
 
 pub(super) fn message(of_type: &MessageDescriptor, bytes: &[u8]) -> Result<String, Fault> {
-    let (mut decoder, parts) = (Decoder::default(), [Wire::Bytes(bytes)]);
+    let parts = [Wire::Bytes(bytes)];
     require!(
         Content::from_fields(of_type, &parts).is_some(),
         "the data are no Protobuf message, or are cut off"
     );
+    let mut decoder = Decoder {
+        out: Output::for_payload(bytes.len()),
+    };
     decoder.message(of_type, &parts, 0)?;
     Ok(decoder.out.into())
 }
@@ -139,7 +142,7 @@ impl Decoder {
             }
             Form::Value => {
                 return match content.fields.values().next() {
-                    None | Some((Field { number: 1, .. }, _)) => self.out.put(&"null"),
+                    None | Some((Field { number: 1, .. }, _)) => self.out.push("null"),
                     // As a word, such a number would be taken for a string.
                     Some((_, values)) if values.last().is_some_and(is_not_finite) => {
                         self.unexplained(&whole())
@@ -150,7 +153,7 @@ impl Decoder {
             Form::Any if !content.fields.is_empty() => return self.any(of_type, &content, depth),
             Form::Any | Form::Ordinary => {}
         }
-        self.out.put(&'{')?;
+        self.out.push("{")?;
         self.members(&content, depth)
     }
 
@@ -163,9 +166,9 @@ impl Decoder {
             .as_ref()
             .filter(|it| Form::from_descriptor(it) != Form::Ordinary)
         {
-            self.out.put(&"\"value\":")?;
+            self.out.push("\"value\":")?;
             self.message(inner, &parts, depth + 1)?;
-            return self.out.put(&'}');
+            return self.out.push("}");
         }
         match inner.and_then(|it| Content::from_fields(&it, &parts)) {
             Some(content) => self.members(&content, depth),
@@ -176,15 +179,15 @@ impl Decoder {
     /// The rest of an object.
     fn members(&mut self, content: &Content<'_>, depth: usize) -> Verdict {
         for (field, values) in content.fields.values() {
-            self.out.put(&format_args!("{}:", Quoted(&field.name)))?;
+            self.out.name(&field.name)?;
             self.field(field, values, depth)?;
-            self.out.put(&',')?;
+            self.out.push(",")?;
         }
         self.close_with(Some(&content.unexplained[..]).filter(|it| !it.is_empty()))
     }
 
     fn unexplained(&mut self, bytes: &[u8]) -> Verdict {
-        self.out.put(&'{')?;
+        self.out.push("{")?;
         self.close_with(Some(bytes))
     }
 
@@ -203,10 +206,10 @@ impl Decoder {
         if !field.is_repeated {
             return self.value(&field.kind, values, depth);
         }
-        self.out.put(&'[')?;
+        self.out.push("[")?;
         for value in values.chunks(1) {
             self.value(&field.kind, value, depth)?;
-            self.out.put(&',')?;
+            self.out.push(",")?;
         }
         self.out.close(']')
     }
@@ -226,12 +229,12 @@ impl Decoder {
             key.value(&of_key, content.values(1), depth)?;
             entries.insert(String::from(key.out), content.values(2).to_vec());
         }
-        self.out.put(&'{')?;
+        self.out.push("{")?;
         for (key, value) in entries {
             let quote = if key.starts_with('"') { "" } else { "\"" };
             self.out.put(&format_args!("{quote}{key}{quote}:"))?;
             self.value(&of_value, &value, depth)?;
-            self.out.put(&',')?;
+            self.out.push(",")?;
         }
         self.out.close('}')
     }
@@ -248,7 +251,7 @@ impl Decoder {
         let quoted = |it: &dyn Display| format!("\"{it}\"");
         let json = match kind {
             Kind::Message(inner) => return self.message(inner, values, depth + 1),
-            Kind::String => return self.out.put(&Text(last.bytes())),
+            Kind::String => return self.out.text(last.bytes()),
             Kind::Bytes => quoted(&STANDARD.encode(last.bytes())),
             Kind::Bool => (bits != 0).to_string(),
             Kind::Float => float_json(f32::from_bits(bits as u32)),
@@ -269,7 +272,7 @@ impl Decoder {
                 }
             }
         };
-        self.out.put(&json)
+        self.out.push(&json)
     }
 }
 
