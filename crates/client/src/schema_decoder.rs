@@ -128,10 +128,19 @@ impl Decoded {
 
 type Found = Result<Rc<Schema>, Error>;
 
+/// The schema that a key or value of a topic has named.
+struct Recent {
+    id: SchemaId,
+    topic: String,
+    found: Found,
+}
+
 /// Decodes records, and asks for each schema once.
 pub struct Decoder<'a> {
     source: Option<&'a dyn SchemaSource>,
     known: RefCell<HashMap<(SchemaId, Subject), Found>>,
+    /// For each side. Most records have the schema of the one before, so no subject has to be built and hashed for them.
+    recent: [RefCell<Option<Recent>>; 2],
 }
 
 impl<'a> Decoder<'a> {
@@ -140,6 +149,7 @@ impl<'a> Decoder<'a> {
         Self {
             source,
             known: RefCell::default(),
+            recent: Default::default(),
         }
     }
 
@@ -156,6 +166,23 @@ impl<'a> Decoder<'a> {
         )
     }
 
+    fn schema_in(&self, topic: &str, side: Side, id: SchemaId) -> Option<Found> {
+        let mut recent = self.recent[side as usize].borrow_mut();
+        if let Some(last) = recent.as_ref()
+            && last.id == id
+            && last.topic == topic
+        {
+            return Some(last.found.clone());
+        }
+        let found = self.schema(id, side.subject(topic))?;
+        *recent = Some(Recent {
+            id,
+            topic: topic.to_owned(),
+            found: found.clone(),
+        });
+        Some(found)
+    }
+
     /// Once `is_late`, a key or value gets an error with [`Code::Timeout`].
     pub fn decode(&self, topic: &str, record: &Record<'_>, is_late: &dyn Fn() -> bool) -> Decoded {
         let mut messages = [None, None];
@@ -163,7 +190,7 @@ impl<'a> Decoder<'a> {
             let (id, payload) = side.split(record)?;
             let schema = match self.source.is_some() && is_late() {
                 true => Some(Err(Code::Timeout.because("the time for decoding is up"))),
-                false => self.schema(id, side.subject(topic)),
+                false => self.schema_in(topic, side, id),
             };
             if let Some(Ok(schema)) = &schema
                 && schema.has_messages()
