@@ -3,10 +3,15 @@
 //! A JSON library would not do: a value that becomes a record has to keep the order of its members and the digits of its
 //! numbers, and `kcat -J` writes bytes into strings that are not UTF-8.
 
+use std::borrow::Cow;
+
 use ottla_client::json_escapes;
+use ottla_schema::plain_json_len;
 
 /// Maximum number of objects and arrays within each other.
 const MAX_DEPTH: usize = 256;
+/// Bytes that are reserved for a string with escapes, whose length is not known before its end.
+const USUAL_STRING: usize = 256;
 
 /// What is wrong, and at which byte.
 #[derive(Debug, PartialEq, Eq)]
@@ -16,7 +21,7 @@ pub(super) struct Fault {
 }
 
 /// Gets the reader before each member or element, and the name of a member. It must read one value.
-pub(super) type Each<'a, 'b> = &'b mut dyn FnMut(&mut Reader<'a>, Vec<u8>) -> Result<(), Fault>;
+pub(super) type Each<'a, 'b> = &'b mut dyn FnMut(&mut Reader<'a>, &[u8]) -> Result<(), Fault>;
 
 /// A position in a document.
 pub(super) struct Reader<'a> {
@@ -112,14 +117,14 @@ impl<'a> Reader<'a> {
             }
             is_first = false;
             let name = if is_object {
-                self.string()?
+                self.unescaped()?
             } else {
-                Vec::new()
+                Cow::default()
             };
             if is_object && !self.token(b':') {
                 return Err(self.expected("a colon"));
             }
-            each(self, name)?;
+            each(self, &name)?;
         }
         self.depth -= 1;
         Ok(())
@@ -127,29 +132,43 @@ impl<'a> Reader<'a> {
 
     /// Read a string. Bytes that are not escaped are taken as they are.
     pub(super) fn string(&mut self) -> Result<Vec<u8>, Fault> {
+        self.unescaped().map(Cow::into_owned)
+    }
+
+    /// As [`Self::string`], but only a string with escapes is copied.
+    fn unescaped(&mut self) -> Result<Cow<'a, [u8]>, Fault> {
         if !self.token(b'"') {
             return Err(self.expected("text in double quotes"));
         }
-        let mut bytes = Vec::new();
-        loop {
-            let rest = &self.text[self.at..];
-            let len = rest
-                .iter()
-                .position(|byte| matches!(byte, b'"' | b'\\' | ..0x20));
-            let plain = &rest[..len.unwrap_or(rest.len())];
-            bytes.extend_from_slice(plain);
-            self.at += plain.len();
-            if self.take(b"\"") {
-                return Ok(bytes);
-            }
+        let first = self.plain();
+        if self.take(b"\"") {
+            return Ok(Cow::Borrowed(first));
+        }
+        let room = USUAL_STRING.min(self.text.len() - self.at);
+        let mut bytes = Vec::with_capacity(first.len() + room);
+        bytes.extend_from_slice(first);
+        while !self.take(b"\"") {
             if !self.take(b"\\") {
                 return Err(self.expected("a closing quote, or an escape such as \\n or \\t,"));
             }
             let escape = json_escapes::escape(&self.text[self.at - 1..]);
             let (len, character) = escape.ok_or_else(|| self.expected("a valid escape"))?;
             self.at += len - 1;
-            bytes.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+            if character.is_ascii() {
+                bytes.push(character as u8);
+            } else {
+                bytes.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+            }
+            bytes.extend_from_slice(self.plain());
         }
+        Ok(Cow::Owned(bytes))
+    }
+
+    /// Read the bytes of a string up to its next escape or its end.
+    fn plain(&mut self) -> &'a [u8] {
+        let start = self.at;
+        self.at += plain_json_len(&self.text[start..]);
+        self.since(start)
     }
 
     /// Read any value. Returns it as it is written, without white space between its parts.
@@ -167,7 +186,7 @@ impl<'a> Reader<'a> {
     pub(super) fn skip(&mut self) -> Result<(), Fault> {
         match self.peek() {
             Some(b'{' | b'[') => self.members(&mut |reader, _| reader.skip()),
-            Some(b'"') => self.string().map(drop),
+            Some(b'"') => self.unescaped().map(drop),
             _ => {
                 let rest = &self.text[self.at..];
                 let mut words = ["true", "false", "null"].into_iter();
@@ -255,11 +274,25 @@ impl Documents {
             self.lines += u64::from(byte == b'\n');
             *piece = &piece[1..];
         }
-        let end = piece.iter().position(|byte| self.ends_with(*byte));
-        let (taken, rest) = piece.split_at(end.map_or(piece.len(), |end| end + 1));
+        let end = self.end_in(piece);
+        let (taken, rest) = piece.split_at(end.unwrap_or(piece.len()));
         self.partial.extend_from_slice(taken);
         *piece = rest;
         end.and_then(|_| self.finish())
+    }
+
+    /// The number of bytes of `piece` that complete the document.
+    fn end_in(&mut self, piece: &[u8]) -> Option<usize> {
+        let mut at = 0;
+        loop {
+            if self.depth > 0 && self.strings.is_open && !self.strings.is_escaped {
+                at += plain_json_len(&piece[at..]);
+            }
+            if self.ends_with(*piece.get(at)?) {
+                return Some(at + 1);
+            }
+            at += 1;
+        }
     }
 
     fn ends_with(&mut self, byte: u8) -> bool {
@@ -350,6 +383,18 @@ mod tests {
             let value = |text: &str| serde_json::from_str::<Value>(text).ok();
             prop_assert_eq!(compact(&text).is_some(), value(&text).is_some());
             prop_assert_eq!(compact(&text).and_then(|text| value(&text)), value(&text));
+        }
+
+        #[test]
+        fn a_document_ends_where_single_bytes_say(text in r#"(\{"|abcde|[\[\]{}":,\\\n ä]){0,30}"#) {
+            let mut fast = Documents::default();
+            let mut slow = Documents::default();
+            let mut rest = text.as_bytes();
+            while !rest.is_empty() {
+                let end = rest.iter().position(|byte| slow.ends_with(*byte)).map(|at| at + 1);
+                prop_assert_eq!(fast.end_in(rest), end);
+                rest = &rest[end.unwrap_or(rest.len())..];
+            }
         }
 
         #[test]

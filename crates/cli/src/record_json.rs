@@ -57,7 +57,7 @@ pub(super) fn write(
                     field(out, &format!("{name}Message"), Some(message.as_bytes()))?;
                     out.write_all(b",")?;
                 }
-                write!(out, "\"{name}\":")?;
+                member(out, name)?;
                 out.write_all(json)?;
             }
         }
@@ -80,11 +80,21 @@ fn text(out: &mut impl Write, text: &str) -> io::Result<()> {
     serde_json::to_writer(out, text).map_err(io::Error::from)
 }
 
+/// `write!` would take several times as long.
+fn member(out: &mut impl Write, name: &str) -> io::Result<()> {
+    out.write_all(b"\"")?;
+    out.write_all(name.as_bytes())?;
+    out.write_all(b"\":")
+}
+
 fn field(out: &mut impl Write, name: &str, bytes: Option<&[u8]>) -> io::Result<()> {
     match bytes.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
-        None => write!(out, "\"{name}\":null"),
+        None => {
+            member(out, name)?;
+            out.write_all(b"null")
+        }
         Some((_, Ok(valid))) => {
-            write!(out, "\"{name}\":")?;
+            member(out, name)?;
             text(out, valid)
         }
         Some((bytes, Err(_))) => write!(out, "\"{name}Base64\":\"{}\"", STANDARD.encode(bytes)),
@@ -140,7 +150,7 @@ fn record(
     let start = reader.position();
     let (mut record, mut key, mut value) = (ParsedRecord::default(), None, None);
     let mut is_of_kcat = false;
-    reader.members(&mut |reader, name| match &name[..] {
+    reader.members(&mut |reader, name| match name {
         // The record gets others.
         b"offset" | b"broker" | b"tstype" => reader.skip(),
         b"topic" => bytes(reader).map(|it| record.topic = it),
@@ -168,14 +178,14 @@ fn record(
         b"value" if is_value_json && reader.peek() == Some(b'"') => {
             reader.compact().map(|it| value = Some(Some(it)))
         }
-        b"key" | b"keyBase64" => set(&mut key, reader, &name),
+        b"key" | b"keyBase64" => set(&mut key, reader, name),
         b"value" | b"valueBase64" | b"payload" => {
             is_of_kcat = name == b"payload";
-            set(&mut value, reader, &name)
+            set(&mut value, reader, name)
         }
         _ => Err(reader.fault(format!(
             "unknown field {}: a record is {EXAMPLE}. Without --json each line is a value",
-            String::from_utf8_lossy(&name)
+            String::from_utf8_lossy(name)
         ))),
     })?;
     // kcat writes the bytes of records as they are. Anywhere else they are a sign of another encoding.
@@ -258,7 +268,7 @@ fn headers(reader: &mut Reader<'_>, all: &mut Vec<Header>) -> Result<(), Fault> 
     match reader.peek() {
         Some(b'n') => reader.skip(),
         Some(b'{') => reader.members(&mut |reader, key| {
-            all.push((key, bytes(reader)?));
+            all.push((key.to_vec(), bytes(reader)?));
             Ok(())
         }),
         Some(b'[') => {
@@ -281,12 +291,12 @@ fn headers(reader: &mut Reader<'_>, all: &mut Vec<Header>) -> Result<(), Fault> 
 
 fn header(reader: &mut Reader<'_>) -> Result<Header, Fault> {
     let (mut key, mut value) = (None, None);
-    reader.members(&mut |reader, name| match &name[..] {
-        b"key" | b"keyBase64" => set(&mut key, reader, &name),
-        b"value" | b"valueBase64" => set(&mut value, reader, &name),
+    reader.members(&mut |reader, name| match name {
+        b"key" | b"keyBase64" => set(&mut key, reader, name),
+        b"value" | b"valueBase64" => set(&mut value, reader, name),
         _ => Err(reader.fault(format!(
             "unknown field {} in headers",
-            String::from_utf8_lossy(&name)
+            String::from_utf8_lossy(name)
         ))),
     })?;
     let key = key

@@ -61,10 +61,11 @@ impl JsonValues {
                 if !is_nested(&json) {
                     return Err(TrailingText);
                 }
-                let is_valid = Reader::new(&json).skip().is_ok();
+                // The schema checks the value anyway, so this only matters if the line goes on.
+                let is_faulty = !piece.is_empty() && Reader::new(&json).skip().is_err();
                 values.push(self.value(json));
                 // What follows is the rest of the faulty value.
-                if !is_valid {
+                if is_faulty {
                     return Ok(values);
                 }
                 self.line = line;
