@@ -1,8 +1,8 @@
 //! Which records a search finds: those with a key, with a text, or with both. The status page and `ottla consume` use it.
 //!
 //! A text is found as it is stored, and as JSON means it: `Müller` finds `"M\u00fcller"`. Decoding every record would slow
-//! the search down. So one pass looks for the text with any escape in the place of any of its characters, and only the
-//! records that pass are decoded.
+//! the search down. So a second pass, around the backslashes of a record, looks for the text with any escape in the place
+//! of any of its characters, and only the records that pass are decoded.
 
 use std::ops::Range;
 
@@ -17,6 +17,10 @@ const MAX_LEN: usize = 500;
 /// Matches the escape of any character in JSON.
 const ANY_ESCAPE: &str =
     r#"(?-u:\\["\\/bfnrt]|\\u[0-9a-f]{4}|\\ud[89ab][0-9a-f]{2}\\u[0-9a-f]{4})"#;
+/// The text may have any number of spaces after these.
+const SEPARATORS: [char; 2] = [':', ','];
+/// Backslashes are located to within so many bytes, which is faster than finding their exact position.
+const BLOCK: usize = 64;
 
 /// The conditions of a search for records. The default finds all records.
 #[derive(Debug, Default)]
@@ -30,8 +34,11 @@ pub struct Filter {
 #[derive(Debug)]
 struct Text {
     exact: Regex,
-    /// Matches all bytes that have the text, with or without escapes, and some that do not.
+    /// Matches all bytes that have the text, with or without escapes, and some that do not. It has no literal to
+    /// skip to, so it is many times slower than `exact`.
     candidates: Regex,
+    /// How far a match of `candidates` can extend beyond the backslashes in it, bytes.
+    reach: usize,
     /// The keys that the text stands for if it is a number or a UUID.
     keys: Vec<Vec<u8>>,
 }
@@ -53,9 +60,15 @@ impl Filter {
             let compile = |or: &str| {
                 Regex::new(&pattern(text, or)).map_err(|error| format!("Cannot search: {error}"))
             };
+            let reach = if text.contains(SEPARATORS) {
+                usize::MAX
+            } else {
+                text.chars().count() * char::MAX.len_utf8() + r"\u0000".len()
+            };
             filter.text = Some(Text {
                 exact: compile("")?,
                 candidates: compile(&format!("|{ANY_ESCAPE}"))?,
+                reach,
                 keys: serialized(text),
             });
         }
@@ -115,9 +128,22 @@ impl Filter {
 
 impl Text {
     fn is_in(&self, bytes: &[u8]) -> bool {
-        self.candidates.is_match(bytes)
-            && (self.exact.is_match(bytes)
-                || (has_escapes(bytes) && self.exact.is_match(&unescaped(bytes))))
+        let is_meant = |part: &[u8]| {
+            self.candidates.is_match(part)
+                && has_escapes(bytes)
+                && self.exact.is_match(&unescaped(bytes))
+        };
+        self.exact.is_match(bytes) || self.around_backslashes(bytes).is_some_and(is_meant)
+    }
+
+    /// The part of `bytes` in which a match can have an escape.
+    fn around_backslashes<'a>(&self, bytes: &'a [u8]) -> Option<&'a [u8]> {
+        let has_backslash = |block: &[u8]| block.contains(&b'\\');
+        let first = bytes.chunks(BLOCK).position(has_backslash)?;
+        let last = bytes.chunks(BLOCK).rposition(has_backslash)?;
+        let start = (first * BLOCK).saturating_sub(self.reach);
+        let end = ((last + 1) * BLOCK).saturating_add(self.reach);
+        Some(&bytes[start..end.min(bytes.len())])
     }
 }
 
@@ -125,7 +151,7 @@ impl Text {
 /// count, because JSON is shown with some that it may not have.
 fn pattern(text: &str, or: &str) -> String {
     let mut pattern = "(?i:".to_owned();
-    for (number, mut part) in text.split_inclusive([':', ',']).enumerate() {
+    for (number, mut part) in text.split_inclusive(SEPARATORS).enumerate() {
         if number > 0 {
             pattern += &format!(r"(?:(?-u:\s){or})*");
             part = part.trim_start();
@@ -216,6 +242,22 @@ mod tests {
                 assert!(finds(("", &typed), b"", json.as_bytes()), "seed {seed}");
                 let place = Filter::new("", &typed).unwrap().find(json.as_bytes());
                 assert!(json.get(place.unwrap()).is_some(), "seed {seed}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_text_with_an_escape_is_found_anywhere_in_a_long_value() {
+        let spaces = " ".repeat(3 * BLOCK);
+        for (text, stored) in [
+            ("ü😀😀😀", r"\u00fc😀😀😀".to_owned()),
+            ("😀😀😀ü", r"😀😀😀\u00fc".to_owned()),
+            ("ü", r"\u00fc".to_owned()),
+            ("a: ü", format!(r"a:{spaces}\u00fc")),
+        ] {
+            for before in BLOCK..=2 * BLOCK {
+                let value = format!("\"{}{stored}{spaces}\"", "-".repeat(before));
+                assert!(finds(("", text), b"", value.as_bytes()), "{value}");
             }
         }
     }
