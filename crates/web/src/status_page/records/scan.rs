@@ -537,10 +537,15 @@ fn load(slice: &LogSlice, bytes: &mut Vec<u8>) -> io::Result<()> {
             len if len > MAX_BATCH => HEADER_LEN,
             len => len,
         };
-        let at = bytes.len();
-        bytes.resize(at + len, 0);
-        if read_up_to(&*range.file, &mut bytes[at..], range.position)? < len {
+        // `Vec::resize` is a loop over the bytes, which this crate's opt-level need not turn into a `memset`.
+        let mut read = vec![0; len];
+        if read_up_to(&*range.file, &mut read, range.position)? < len {
             return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        if bytes.is_empty() {
+            *bytes = read;
+        } else {
+            bytes.append(&mut read);
         }
     }
     Ok(())
