@@ -317,6 +317,10 @@ impl GroupShard {
                 let response = self.sample();
                 self.shard.reply(reply_to, response);
             }
+            GroupRequest::SampleIn(scope) => {
+                let response = self.sample_in(&scope);
+                self.shard.reply(reply_to, response);
+            }
             GroupRequest::StreamsGroupDescribe(ids, budget) => {
                 let response = self.describe_streams(&ids, budget);
                 self.shard.reply(reply_to, response);

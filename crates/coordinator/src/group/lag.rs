@@ -23,7 +23,7 @@ use tokio::time::Instant;
 pub use self::leaders::{Leaders, Position};
 use super::coordinator::GroupCoordinator;
 use super::message::{GroupRequest, GroupResponse};
-use super::sample::ShardSample;
+use super::sample::{SampleScope, ShardSample};
 use ottla_metadata::image::MetadataImage;
 use ottla_partition::Partition;
 use ottla_partition::error_code;
@@ -38,16 +38,37 @@ pub const TIMEOUT: Duration = Duration::from_millis(500);
 pub async fn sample_shards(groups: &GroupCoordinator) -> Vec<Option<ShardSample>> {
     let deadline = Instant::now() + TIMEOUT;
     let shards = 0..groups.shard_count();
-    join_all(shards.map(|shard| sample(groups, shard, deadline))).await
+    join_all(shards.map(|shard| sample(groups, shard, GroupRequest::Sample, deadline))).await
 }
 
 /// The groups of one shard; `None` if it does not respond in time.
 pub async fn sample_shard(groups: &GroupCoordinator, shard: usize) -> Option<ShardSample> {
-    sample(groups, shard, Instant::now() + TIMEOUT).await
+    sample(
+        groups,
+        shard,
+        GroupRequest::Sample,
+        Instant::now() + TIMEOUT,
+    )
+    .await
 }
 
-async fn sample(groups: &GroupCoordinator, shard: usize, deadline: Instant) -> Option<ShardSample> {
-    let response = groups.ask_shard(shard, GroupRequest::Sample);
+/// As [`sample_shard`], for a part of the shard.
+pub async fn sample_shard_in(
+    groups: &GroupCoordinator,
+    shard: usize,
+    scope: SampleScope,
+) -> Option<ShardSample> {
+    let request = GroupRequest::SampleIn(scope);
+    sample(groups, shard, request, Instant::now() + TIMEOUT).await
+}
+
+async fn sample(
+    groups: &GroupCoordinator,
+    shard: usize,
+    request: GroupRequest,
+    deadline: Instant,
+) -> Option<ShardSample> {
+    let response = groups.ask_shard(shard, request);
     match tokio::time::timeout_at(deadline, response).await {
         Ok(Ok(GroupResponse::Sample(sample))) => Some(sample),
         Ok(_) => None,

@@ -29,7 +29,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::record::EndTxnMarker;
 
 use super::records::{GroupRecord, InternalTopic};
-use super::sample::ShardSample;
+use super::sample::{SampleScope, ShardSample};
 use super::share::{AlteredOffsets, DeletedOffsets, InitializeState, StateChange};
 use super::timer::TimerKey;
 use crate::shard::{AppendFailure, ReplyTo, TransactionalProducer};
@@ -76,6 +76,8 @@ pub enum GroupRequest {
     ImportOffsets(TopicId, Vec<GroupRecord>),
     /// Collect the shard's metrics.
     Sample,
+    /// Collect the metrics of some groups, or of one topic.
+    SampleIn(SampleScope),
     /// Describe groups of the streams protocol.
     StreamsGroupDescribe(Vec<Arc<str>>, ResponseBudget),
     /// Join, stay in or leave a group of the streams protocol.
@@ -172,7 +174,7 @@ pub enum GroupResponse {
     OffsetFetch(OffsetFetchResponseGroup),
     /// To [`GroupRequest::ImportOffsets`].
     OffsetsImported(Result<(), ResponseError>),
-    /// To [`GroupRequest::Sample`].
+    /// To [`GroupRequest::Sample`] and [`GroupRequest::SampleIn`].
     Sample(ShardSample),
     /// To [`GroupRequest::StreamsGroupDescribe`].
     StreamsGroupDescribe(StreamsGroupDescribeResponse),

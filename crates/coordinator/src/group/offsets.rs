@@ -119,6 +119,12 @@ impl Offsets {
         self.by_group.get(group)
     }
 
+    /// The groups that have committed offsets in a topic.
+    pub(super) fn groups_in(&self, topic: &str) -> impl Iterator<Item = &Arc<str>> {
+        let groups = self.by_group.iter();
+        groups.filter_map(move |(id, topics)| topics.contains_key(topic).then_some(id))
+    }
+
     /// The committed offset of one partition.
     pub fn get(&self, group: &str, topic: &str, partition: i32) -> Option<&CommittedOffset> {
         self.by_group.get(group)?.get(topic)?.get(&partition)

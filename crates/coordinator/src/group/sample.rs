@@ -5,8 +5,18 @@ use std::sync::Arc;
 use ottla_protocol::ids::Offset;
 
 use super::GroupShard;
+use super::kind::Group;
 use super::outdated_offsets::without_outdated;
 use super::records::GroupRecord;
+
+/// The part of a shard to sample. The default is all of it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SampleScope {
+    /// Only these groups.
+    pub groups: Option<Vec<Arc<str>>>,
+    /// Only the offsets in this topic. Groups without any are left out, unless `groups` names them.
+    pub topic: Option<Arc<str>>,
+}
 
 /// Metrics of one shard at the time of a scrape.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -77,12 +87,35 @@ impl Counts {
 impl GroupShard {
     /// Collect the shard's metrics. Cost is proportional to its groups and offsets.
     pub(super) fn sample(&self) -> ShardSample {
-        let groups = self.groups.iter().map(|(id, group)| GroupView {
+        self.sample_in(&SampleScope::default())
+    }
+
+    /// As [`Self::sample`], but copies only what is in `scope`.
+    pub(super) fn sample_in(&self, scope: &SampleScope) -> ShardSample {
+        let topic = scope.topic.as_deref();
+        let view = |id: &Arc<str>| Some(self.view(id, self.groups.get(id)?, topic));
+        let groups = match (&scope.groups, topic) {
+            (Some(ids), _) => ids.iter().filter_map(view).collect(),
+            (None, Some(topic)) => self.offsets.groups_in(topic).filter_map(view).collect(),
+            (None, None) => (self.groups.iter())
+                .map(|(id, group)| self.view(id, group, None))
+                .collect(),
+        };
+        ShardSample {
+            groups,
+            counts: self.shard.counts,
+        }
+    }
+
+    /// A group with its offsets in all topics, or `only` in one.
+    fn view(&self, id: &Arc<str>, group: &Group, only: Option<&str>) -> GroupView {
+        GroupView {
             id: id.clone(),
             protocol: group.type_name(),
             state: group.state_name(),
             members: group.member_count(),
             offsets: (self.offsets.for_group(id).into_iter().flatten())
+                .filter(|&(topic, _)| only.is_none_or(|only| only == &**topic))
                 .flat_map(|(topic, partitions)| {
                     let partitions = without_outdated(&*self.shard.topics, topic, partitions);
                     // Clients take a negative offset for none.
@@ -90,10 +123,6 @@ impl GroupShard {
                     partitions.map(|(index, at)| (topic.clone(), *index, at.offset))
                 })
                 .collect(),
-        });
-        ShardSample {
-            groups: groups.collect(),
-            counts: self.shard.counts,
         }
     }
 }

@@ -10,6 +10,7 @@ use super::harness::*;
 use crate::group::config::GroupConfig;
 use crate::group::message::{GroupRequest, GroupResponse};
 use crate::group::records::{GroupRecord, OffsetCommitKey, OffsetCommitValue};
+use crate::group::sample::SampleScope;
 use crate::shard::{AppendFailure, RecordOrigin, Shard};
 
 const CHECK_MS: u64 = 60_000;
@@ -90,6 +91,26 @@ fn an_offset_is_hidden_once_the_broker_has_seen_the_deletion_of_its_topic() {
     assert_eq!(shown(&mut h), None);
     h.topics.set("t", 1);
     assert_eq!(shown(&mut h), Some(10), "the topic is back with its id");
+}
+
+#[test]
+fn a_sample_has_only_the_groups_and_offsets_in_its_scope() {
+    let mut h = with_offset(TestTopics::id("t"));
+    let mut offsets = |group: Option<&str>, topic: Option<&str>| {
+        let request = GroupRequest::SampleIn(SampleScope {
+            groups: group.map(|id| vec![id.into()]),
+            topic: topic.map(Arc::from),
+        });
+        let GroupResponse::Sample(sample) = h.ask(request) else {
+            panic!("another response");
+        };
+        sample.groups.first().map(|it| it.offsets.len())
+    };
+    assert_eq!(offsets(Some("g"), None), Some(1));
+    assert_eq!(offsets(Some("other"), None), None);
+    assert_eq!(offsets(None, Some("t")), Some(1));
+    assert_eq!(offsets(None, Some("other")), None);
+    assert_eq!(offsets(Some("g"), Some("other")), Some(0));
 }
 
 #[test]

@@ -4,8 +4,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use ottla_coordinator::group::lag::{GroupLags, sample_shard};
-use ottla_coordinator::group::sample::GroupView;
+use ottla_coordinator::group::lag::{GroupLags, sample_shard_in};
+use ottla_coordinator::group::sample::{GroupView, SampleScope};
 use ottla_diagnosis::group_members::members;
 use ottla_diagnosis::group_summary::{summary, to_i64};
 use ottla_protocol::declared::ottla_status::{
@@ -29,16 +29,26 @@ impl Reader<'_> {
         let coordinator = self.broker.groups();
         let mut shards = Vec::new();
         let mut wanted = coordinator.led_shards();
+        let mut named = HashMap::<usize, Vec<Arc<str>>>::new();
         if !request.groups {
-            let own =
-                HashSet::<_>::from_iter(detailed.iter().filter_map(|it| coordinator.shard_of(it)));
-            wanted.retain(|it| own.contains(it));
+            for id in &detailed {
+                if let Some(shard) = coordinator.shard_of(id) {
+                    named.entry(shard).or_default().push(Arc::from(*id));
+                }
+            }
+            wanted.retain(|it| named.contains_key(it));
         } else if detailed.is_empty() && request.lag_in.is_none() {
             let known = Arc::clone(&self.history.lock().group_rows);
             let evaluated = wanted.extract_if(.., |it| known.contains_key(it));
             shards.extend(evaluated.map(|it| (it, known[&it].clone())));
         }
-        let samples = wanted.iter().map(|it| sample_shard(coordinator, *it));
+        let samples = wanted.iter().map(|shard| {
+            let scope = SampleScope {
+                groups: named.remove(shard),
+                topic: request.lag_in.as_deref().map(Arc::from),
+            };
+            sample_shard_in(coordinator, *shard, scope)
+        });
         let samples = spawn::block_on(self.runtime, join_all(samples));
         let mut lags = GroupLags::new(self.broker.leaders());
         for (index, sample) in wanted.into_iter().zip(samples) {
@@ -46,16 +56,7 @@ impl Reader<'_> {
             let mut groups = Vec::new();
             for mut view in sample.groups {
                 let is_detailed = detailed.contains(&*view.id);
-                if !is_detailed && !request.groups {
-                    continue;
-                }
-                view.offsets.retain(|(topic, index, _)| {
-                    request
-                        .lag_in
-                        .as_deref()
-                        .is_none_or(|only| only == &**topic)
-                        && lags.exists(topic, *index)
-                });
+                (view.offsets).retain(|(topic, index, _)| lags.exists(topic, *index));
                 if request.lag_in.is_some() && view.offsets.is_empty() {
                     continue;
                 }
