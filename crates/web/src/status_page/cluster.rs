@@ -3,7 +3,7 @@
 //! Each page asks anew, and only for what it needs, so a cluster that nobody looks at does nothing for its pages. Lists take
 //! two requests: the first for the figures of all rows, the second for the curves and ages of those that are shown.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use ottla_config::topic_name::{EVENTS_TOPIC, OFFSETS_TOPIC, is_internal};
@@ -65,7 +65,9 @@ impl Cluster<'_> {
     /// Whether ACLs hide any of the topics that groups read.
     pub(super) fn hides_topics(&self) -> bool {
         let mut names = self.image.topics.iter().map(|it| it.name());
-        self.console_user.is_some() && names.any(|it| !is_internal(it) && !self.shows_topic(it))
+        self.console_user
+            .is_some_and(|it| !it.authorizer.is_super_user(it.subject()))
+            && names.any(|it| !is_internal(it) && !self.shows_topic(it))
     }
 
     /// Replace these rows of groups by some with details, whose figures are those of the topics that the reader may see.
@@ -129,6 +131,11 @@ impl Cluster<'_> {
 
     /// The reports of all brokers, which they make at the same time.
     pub(super) fn ask(&self, request: &OttlaStatusRequest) -> Reports {
+        self.ask_on(request, None)
+    }
+
+    /// As [`Self::ask`], if `only` these of all topics are needed. The request cannot tell that to other brokers.
+    pub(super) fn ask_on(&self, request: &OttlaStatusRequest, only: Option<&[String]>) -> Reports {
         let others = self.image.cluster.brokers();
         let others = others.filter(|broker| broker.id().0 != self.own_id());
         let asked = others.map(|broker| {
@@ -139,7 +146,7 @@ impl Cluster<'_> {
             )
         });
         let asked: Vec<_> = asked.collect();
-        let mut reports = vec![(self.own_id(), Ok(self.reader.report(request)))];
+        let mut reports = vec![(self.own_id(), Ok(self.reader.report_on(request, only)))];
         for (id, pending) in asked {
             let report = pending.map_or(Err(Absence::Down), |pending| pending.wait());
             let report = report.and_then(|it| Absence::check(it.error_code).map(|()| it));
@@ -370,6 +377,25 @@ impl Cluster<'_> {
         let mut topics: Vec<_> = topics.collect();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         topics
+    }
+
+    /// The names for which `is_wanted` of the topics that the reader may see, in the order of [`Self::rows`].
+    pub(super) fn topic_names(&self, is_wanted: &dyn Fn(&str) -> bool) -> Vec<String> {
+        let names = self.image.topics.iter().map(|it| it.name());
+        let names = names.filter(|it| is_wanted(it) && self.shows_topic(it));
+        let mut names = Vec::from_iter(names.map(|it| it.to_string()));
+        names.sort_unstable();
+        names.sort_by_key(|it| is_internal(it));
+        names
+    }
+
+    /// The number of topics that the reader may see, and whose traffic a leader counts only in total.
+    pub(super) fn uncounted_topics(&self, reports: &Reports) -> usize {
+        let own = self.reader.uncounted_topics();
+        let names = own.iter().map(|it| &*it.name);
+        let mut names = HashSet::<&str>::from_iter(names.chain(reports.uncounted_topics()));
+        names.retain(|it| self.image.topics.by_name(it).is_some() && self.shows_topic(it));
+        names.len()
     }
 
     /// The topic with this name.

@@ -63,13 +63,22 @@ impl ByteBudget {
 impl Reader<'_> {
     /// The parts that `request` wants.
     pub(super) fn report(&self, request: &OttlaStatusRequest) -> OttlaStatusResponse {
+        self.report_on(request, None)
+    }
+
+    /// As [`Self::report`]. If `request` wants all topics, it gets `only` these.
+    pub(super) fn report_on(
+        &self,
+        request: &OttlaStatusRequest,
+        only: Option<&[String]>,
+    ) -> OttlaStatusResponse {
         let mut budget = ByteBudget::new(match self.broker.config().is_single_node() {
             true => usize::MAX,
             false => MAX_REPORT,
         });
         let mut report = OttlaStatusResponse {
             node: request.node.then(|| self.node()),
-            topics: self.topics(request),
+            topics: self.topics(request, only),
             ..OttlaStatusResponse::default()
         };
         (report.topics)
@@ -103,7 +112,7 @@ impl Reader<'_> {
         sent.collect()
     }
 
-    fn topics(&self, request: &OttlaStatusRequest) -> Vec<TopicStatus> {
+    fn topics(&self, request: &OttlaStatusRequest, only: Option<&[String]>) -> Vec<TopicStatus> {
         let manager = self.broker.partitions();
         let status = |name: &str, with_curves, partitions| {
             let served = manager.topic(name);
@@ -122,7 +131,11 @@ impl Reader<'_> {
             return Vec::from_iter(led.map(|led| status(name, true, led)));
         }
         if request.topics {
-            let topics = manager.topics().into_iter();
+            let topics = match only {
+                Some(names) => names.iter().filter_map(|it| manager.topic(it)).collect(),
+                None => manager.topics(),
+            };
+            let topics = topics.into_iter();
             return (topics.map(|topic| status(&topic.name, false, self.led(&topic, false))))
                 .collect();
         }
@@ -130,13 +143,20 @@ impl Reader<'_> {
         names.map(|name| status(name, true, Vec::new())).collect()
     }
 
+    /// The topics with a leader on this broker whose traffic it counts only in total.
+    pub(super) fn uncounted_topics(&self) -> Vec<Arc<Topic>> {
+        let mut topics = self.broker.partitions().topics();
+        topics.retain(|it| led_indexes(it).next().is_some());
+        let samples = self.history.lock();
+        topics.retain(|it| samples.topic(&it.name).is_none());
+        topics
+    }
+
     /// The partitions of a topic that this broker leads.
     fn led(&self, topic: &Topic, with_offsets: bool) -> Vec<PartitionStatus> {
         let now = self.broker.now();
         let mut search = MarkerSearch::new(&**self.broker.clock());
-        let indexes = (0..).take(topic.partition_count()).map(PartitionIndex);
-        let led = indexes.filter(|index| topic.assignment(*index).is_some_and(|it| it.is_leader()));
-        let led = led.map(|index| {
+        let led = led_indexes(topic).map(|index| {
             let mut status = PartitionStatus {
                 index: index.0,
                 is_offline: topic.is_unavailable(index),
@@ -231,6 +251,11 @@ impl Reader<'_> {
         }
         held
     }
+}
+
+fn led_indexes(topic: &Topic) -> impl Iterator<Item = PartitionIndex> {
+    let indexes = (0..).take(topic.partition_count()).map(PartitionIndex);
+    indexes.filter(move |index| topic.assignment(*index).is_some_and(|it| it.is_leader()))
 }
 
 fn traffic(flow: &Flow, with_curves: bool, samples: &Samples) -> TrafficStatus {

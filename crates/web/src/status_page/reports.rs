@@ -96,6 +96,14 @@ impl Reports {
         parts
     }
 
+    /// The topics whose traffic a leader counts only in total, once for each such leader.
+    pub(super) fn uncounted_topics(&self) -> impl Iterator<Item = &str> {
+        let parts = self.answers().flat_map(|(_, report)| &report.topics);
+        parts
+            .filter(|it| is_uncounted(it))
+            .map(|it| it.name.as_str())
+    }
+
     /// The figures of each of `topics`.
     pub(super) fn topics(&self, topics: &[TopicState]) -> Vec<TopicFigures> {
         let parts = self.by_topic();
@@ -115,13 +123,9 @@ impl Reports {
                     && !replicas.any(|id| unknown.contains(id)),
                 ..Traffic::default()
             };
-            let mut is_counted = true;
-            for (_, part) in parts {
-                match &part.traffic {
-                    Some(part) => traffic.add(part),
-                    None => is_counted &= part.partitions.is_empty(),
-                }
-            }
+            (parts.iter().filter_map(|(_, part)| part.traffic.as_ref()))
+                .for_each(|it| traffic.add(it));
+            let is_counted = !parts.iter().any(|(_, part)| is_uncounted(part));
             let answers = || {
                 let part_of = |id: i32| parts.iter().find(|(from, _)| *from == id);
                 self.0
@@ -171,6 +175,10 @@ impl TopicFigures {
             Figure::from_number(reported.as_ref().map_or(-1, |reported| reported.size))
         }))
     }
+}
+
+fn is_uncounted(part: &TopicStatus) -> bool {
+    part.traffic.is_none() && !part.partitions.is_empty()
 }
 
 /// A value for each partition, from entries with broker, partition number and value. While a leader changes, two brokers

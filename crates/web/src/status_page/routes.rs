@@ -138,14 +138,25 @@ fn actions(cluster: &Cluster<'_>, links: Html) -> Html {
 
 fn topics_page(cluster: &Cluster<'_>, query: &str) -> Html {
     let listing = &Listing::with_fields(query, &topics::FIELDS);
-    let reports = cluster.ask(&OttlaStatusRequest {
+    let names = cluster.topic_names(&|name| listing.matches(name));
+    // Unless their figures decide which topics are on the page, the other pages need none.
+    let page = listing
+        .is_plain()
+        .then(|| listing.select(names.clone(), &[]));
+    let names = page.as_ref().map_or(&names, |page| &page.rows);
+    let request = OttlaStatusRequest {
         topics: true,
         ..OttlaStatusRequest::default()
-    });
-    let mut rows = cluster.rows(&cluster.topics(), &reports);
-    let uncounted = rows.iter().filter(|row| row.traffic.is_none()).count();
+    };
+    let reports = cluster.ask_on(&request, Some(names.as_slice()));
+    let states = Vec::from_iter(names.iter().filter_map(|name| cluster.topic(name)));
+    let mut rows = cluster.rows(&states, &reports);
+    let uncounted = cluster.uncounted_topics(&reports);
     let note = topics::filter(&mut rows, listing);
-    let mut selection = listing.select(rows, topics::COLUMNS);
+    let mut selection = match page {
+        Some(page) => page.with_rows(rows),
+        None => listing.select(rows, topics::COLUMNS),
+    };
     cluster.add_details(&mut selection.rows, &mut [], None);
     html! {
         (caveats(cluster, &reports, None))

@@ -59,6 +59,7 @@ impl<T> Column<T> {
 pub(crate) struct Listing {
     /// Text that the names must contain, in any case.
     pub(crate) filter: String,
+    lowercase_filter: String,
     /// Key of the column to sort by.
     sort: String,
     is_reversed: bool,
@@ -90,8 +91,10 @@ impl Listing {
     pub(crate) fn from_query_string(query: &str) -> Self {
         let sort = parameter(query, "sort").unwrap_or_default();
         let from = parameter(query, "from").and_then(|from| from.parse().ok());
+        let filter = parameter(query, "q").unwrap_or_default();
         Self {
-            filter: parameter(query, "q").unwrap_or_default(),
+            lowercase_filter: filter.to_lowercase(),
+            filter,
             is_reversed: sort.starts_with('-'),
             sort: sort.trim_start_matches('-').to_owned(),
             from: from.unwrap_or(0),
@@ -116,7 +119,12 @@ impl Listing {
 
     /// Whether a name matches the filter.
     pub(crate) fn matches(&self, name: &str) -> bool {
-        self.filter.is_empty() || name.to_lowercase().contains(&self.filter.to_lowercase())
+        self.filter.is_empty() || name.to_lowercase().contains(&self.lowercase_filter)
+    }
+
+    /// Whether it neither sorts the rows, nor filters them by anything but their names.
+    pub(super) fn is_plain(&self) -> bool {
+        self.sort.is_empty() && self.fields.iter().all(|(it, _)| self.value(it).is_none())
     }
 
     /// Sort `rows`, which are in the order for equal values, and take those of this page.
@@ -235,6 +243,15 @@ fn title<T>(column: &Column<T>, listing: Option<&Listing>) -> Html {
 }
 
 impl<T> Selection<T> {
+    /// The same page, with one of `rows` in the place of each of its own.
+    pub(super) fn with_rows<U>(self, rows: Vec<U>) -> Selection<U> {
+        Selection {
+            rows,
+            from: self.from,
+            matching: self.matching,
+        }
+    }
+
     /// Which rows these are, with links to the others if there are any.
     pub(crate) fn pages(&self, listing: &Listing) -> Html {
         let end = self.from + self.rows.len();
@@ -303,6 +320,18 @@ mod tests {
         assert!(
             title("sort=name").contains("aria-sort=\"ascending\"><a href=\"?q=&amp;sort=-name\">")
         );
+    }
+
+    #[test]
+    fn a_listing_is_plain_without_an_order_or_a_further_filter() {
+        static FIELDS: [Field; 1] = [Field {
+            key: "size",
+            label: "at least",
+            example: "1GB",
+        }];
+        let is_plain = |query| Listing::with_fields(query, &FIELDS).is_plain();
+        assert!(is_plain("") && is_plain("q=a&sort=&size=&from=100"));
+        assert!(!is_plain("sort=-name") && !is_plain("size=1"));
     }
 
     #[test]
