@@ -17,7 +17,7 @@ use std::time::Duration;
 use std::{fmt, io, thread};
 
 use ottla_runtime::clock::Clock;
-use ottla_runtime::computation::busy_workers::WORKERS;
+use ottla_runtime::computation::idle_workers::WORKERS;
 use ottla_runtime::computation::relay;
 use ottla_storage::lock::{lock, unpoisoned};
 use ottla_storage::{Journal, PartitionLog, Writeback};
@@ -27,7 +27,7 @@ use ottla_telemetry::{Collect, Name, Page};
 use crate::Partition;
 use crate::disk_space::DiskSpace;
 use crate::flushed_offset::CommitWait;
-use linger::{EndedGroupCommit, Linger};
+use linger::{EndedGroupCommit, Linger, Saturation};
 use writeback::write_back;
 
 mod linger;
@@ -75,6 +75,7 @@ struct Queue {
     /// One for each journal whose partitions share a sync now, with those that wait for its end.
     shared_syncs: Vec<(Arc<Journal>, Vec<Arc<Partition>>)>,
     linger: Linger,
+    saturation: Saturation,
     threads: usize,
     /// Number of threads that sleep, and of those that are about to look for a job.
     idle: usize,
@@ -489,7 +490,6 @@ impl Pool {
         let next = queue.next_group_commit(journal);
         let (partitions, served) = (take(&mut next.partitions), take(&mut next.requests));
         self.wake(queue);
-        let busy = WORKERS.busy();
         let write = || self.commit(journal, partitions, Journal::commit, Job::Flush);
         let (outcome, woken) = relay::hold_back(write);
         let mut queue = self.lock();
@@ -509,12 +509,12 @@ impl Pool {
             took: outcome.took,
         };
         let may_wait = is_free && runner == Runner::Pool;
-        if let Some(busy) = busy.filter(|it| may_wait && it.lasts())
-            && let Some(limit) = ended.wait_for_busy_workers()
-        {
+        let idle = WORKERS.idle_time();
+        let delay = queue.saturation.delay(&ended, self.clock.monotonic(), idle);
+        if let Some(delay) = delay.filter(|_| may_wait) {
             drop(queue);
             drop(woken);
-            busy.wait(limit);
+            thread::sleep(delay);
             return self.lock();
         }
         let plan = may_wait.then(|| queue.linger.plan(&ended)).flatten();

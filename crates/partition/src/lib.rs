@@ -6,7 +6,7 @@
 //!
 //! Each data directory has a pool in `flusher.rs`. One group commit writes the new batches of all its queued partitions
 //! to the journal at once. The next may linger up to 1 ms for the producers that this one has answered, or up to
-//! 5 ms while all workers are busy (`flusher/linger.rs`). Another thread flushes the logs that have grown, so that no
+//! 5 ms while the workers are saturated (`flusher/linger.rs`). Another thread flushes the logs that have grown, so that no
 //! group commit waits behind a large write. Responses that wait for a commit (Produce, transaction markers,
 //! coordinators) use `pending_commits.rs`.
 //!

@@ -5,7 +5,7 @@ use std::cell::Cell;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-pub mod busy_workers;
+pub mod idle_workers;
 pub mod in_order;
 pub mod relay;
 pub mod spawn;

@@ -16,7 +16,7 @@ use ottla_controller::raft_log::MetadataLogError;
 use ottla_node::descriptors;
 use ottla_replication::cluster::JoinError;
 use ottla_runtime::clock::{Clock, SystemClock};
-use ottla_runtime::computation::busy_workers::WORKERS;
+use ottla_runtime::computation::idle_workers::WORKERS;
 use ottla_runtime::computation::{spawn, stalled_workers};
 use ottla_runtime::shutdown::{Shutdown, Signals};
 use ottla_security::tls::SslContexts;

@@ -5,15 +5,21 @@
 //! So the next group commit waits for as many requests as were answered, but no longer than a group commit takes. Where they do not come
 //! in time, because producers are far away or send at their own pace, it is tried less and less often.
 //!
-//! While all workers are busy, the CPU is the limit, and each group commit takes some of it from them. So the next one then waits
-//! until a worker runs out of requests.
+//! While the workers are saturated, the CPU is the limit, and each group commit takes some of it from them. So group commits are
+//! then spaced out, as far as the workers have other requests to handle meanwhile.
 
+use std::mem::replace;
 use std::time::Duration;
 
 /// The longest wait, however slow the disk is.
 const MAX_WAIT: Duration = Duration::from_millis(1);
-/// The longest wait for busy workers.
-const MAX_WAIT_FOR_WORKERS: Duration = Duration::from_millis(5);
+/// The shortest and the longest delay for saturated workers.
+const MIN_DELAY: Duration = Duration::from_micros(500);
+const MAX_DELAY: Duration = Duration::from_millis(5);
+/// The workers are saturated if they are idle for less than the time divided by this.
+const IDLE_DIVISOR: u32 = 8;
+/// The delay grows by the time of saturation divided by this, so that a short burst is not delayed.
+const GROWTH_DIVISOR: u32 = 8;
 /// A larger group commit takes its time for the bytes, and producers should prepare the next one meanwhile.
 const SMALL_GROUP_COMMIT: u64 = 512 << 10;
 /// The most group commits without a wait after one that was in vain.
@@ -39,10 +45,33 @@ pub(super) struct EndedGroupCommit {
     pub(super) took: Duration,
 }
 
-impl EndedGroupCommit {
-    /// How long the next one may wait, if the workers have been busy throughout this one.
-    pub(super) fn wait_for_busy_workers(&self) -> Option<Duration> {
-        (self.bytes <= SMALL_GROUP_COMMIT).then_some(MAX_WAIT_FOR_WORKERS)
+/// How saturated the workers have been lately.
+#[derive(Debug, Default)]
+pub(super) struct Saturation {
+    /// When the last group commit ended.
+    last_end: Duration,
+    /// The idle time of the workers then.
+    last_idle: Duration,
+    delay: Duration,
+}
+
+impl Saturation {
+    /// How long the group commit after `ended` is delayed. `idle` is the total idle time of the workers, unless one is idle now.
+    pub(super) fn delay(
+        &mut self,
+        ended: &EndedGroupCommit,
+        now: Duration,
+        idle: Option<Duration>,
+    ) -> Option<Duration> {
+        let period = now.saturating_sub(replace(&mut self.last_end, now));
+        let idle = idle.map(|total| total.saturating_sub(replace(&mut self.last_idle, total)));
+        let is_saturated = idle.is_some_and(|idle| idle < period / IDLE_DIVISOR);
+        if !is_saturated || ended.bytes > SMALL_GROUP_COMMIT {
+            self.delay /= 2;
+            return None;
+        }
+        self.delay = MAX_DELAY.min(self.delay + period / GROWTH_DIVISOR);
+        (self.delay >= MIN_DELAY).then_some(self.delay)
     }
 }
 
@@ -133,6 +162,29 @@ mod tests {
             }),
             None
         );
+    }
+
+    #[test]
+    fn only_lasting_saturation_delays_group_commits() {
+        let mut saturation = Saturation::default();
+        let mut now = Duration::ZERO;
+        let mut idle = Duration::ZERO;
+        // The delay after each of some group commits that are 1 ms apart.
+        let mut delays = |count: usize, idle_us: u64| {
+            let next = |_| {
+                now += Duration::from_millis(1);
+                idle += Duration::from_micros(idle_us);
+                saturation.delay(&GROUP_COMMIT, now, Some(idle))
+            };
+            Vec::from_iter((0..count).map(next))
+        };
+        assert_eq!(delays(3, 0), [None; 3], "a burst");
+        assert_eq!(delays(20, 300), [None; 20]);
+        let saturated = delays(50, 50);
+        assert!(saturated.is_sorted() && saturated[49] == Some(MAX_DELAY));
+        assert_eq!(delays(1, 300), [None]);
+        assert!(delays(1, 0)[0] < Some(MAX_DELAY));
+        assert_eq!(saturation.delay(&GROUP_COMMIT, 2 * now, None), None);
     }
 
     #[test]

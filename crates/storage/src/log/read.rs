@@ -172,7 +172,8 @@ impl LogReader {
 
     /// Log end offset: the offset of the next record.
     pub fn log_end_offset(&self) -> Offset {
-        let active = Arc::clone(self.segments.load().active());
+        let segments = self.segments.load();
+        let active = segments.active();
         // The end of the active segment is always in memory, so this does not fail.
         active
             .end(Source::PageCache)

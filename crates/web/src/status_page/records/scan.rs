@@ -537,7 +537,7 @@ fn load(slice: &LogSlice, bytes: &mut Vec<u8>) -> io::Result<()> {
             len if len > MAX_BATCH => HEADER_LEN,
             len => len,
         };
-        // `Vec::resize` is a loop over the bytes, which this crate's opt-level need not turn into a `memset`.
+        // This crate is optimised for size, so `Vec::resize` would write byte by byte.
         let mut read = vec![0; len];
         if read_up_to(&*range.file, &mut read, range.position)? < len {
             return Err(io::ErrorKind::UnexpectedEof.into());
