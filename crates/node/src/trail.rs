@@ -18,7 +18,7 @@ use ottla_config::topic_name::EVENTS_TOPIC;
 use ottla_protocol::declared::ottla_trail::OttlaTrailRequest;
 use ottla_runtime::computation::spawn;
 use ottla_telemetry::events::WriteError;
-use ottla_telemetry::events::outbox::{ACTIVITY, CHANGES, Outbox};
+use ottla_telemetry::events::outbox::{ACTIVITY, CHANGES};
 use tokio::time::{sleep, timeout};
 
 use self::writer::Writer;
@@ -82,9 +82,7 @@ pub async fn wait_until_stored(broker: &Broker, partition: usize) {
     let is_written =
         broker.config.ottla.ottla_events_topic_enable && events.write_error().is_none();
     if is_written && broker.has_topic(EVENTS_TOPIC) {
-        let end = events.with_outbox(Outbox::end);
-        let stored = events.until(|outbox| !outbox.has_any_before(partition, end));
-        let _left_in_the_queue = timeout(STORE_LIMIT, stored).await;
+        let _left_in_the_queue = timeout(STORE_LIMIT, events.until_stored(partition)).await;
     }
 }
 

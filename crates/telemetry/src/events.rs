@@ -295,6 +295,13 @@ impl EventLog {
         drop(outbox.wait_for(is_met).await);
     }
 
+    /// Have the events that wait for `partition` written without a pause, and resolve when they are stored.
+    pub async fn until_stored(&self, partition: usize) {
+        let mut end = 0;
+        self.outbox.send_modify(|outbox| end = outbox.await_all());
+        self.until(|it| !it.has_any_before(partition, end)).await;
+    }
+
     /// Remove a [batch](Outbox::batch) from the queues. If they have lost events, an event says so.
     pub fn mark_stored(&self, partitions: Range<usize>, next: i64) {
         let mut lost = 0;

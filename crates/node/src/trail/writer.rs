@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::stored;
 use crate::broker::Broker;
 
-/// The time after each write, in which further events gather. It doubles while writes fail.
+/// The time after each write, in which further events gather unless a request waits for one. It doubles while writes fail.
 const PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 const WRITE_LIMIT: Duration = Duration::from_secs(15);
@@ -104,6 +104,8 @@ impl Writer {
                     pause = PAUSE;
                     failing_since = None;
                     events.set_write_error(partition, None);
+                    let awaited = events.until(|outbox| outbox.is_awaited(partition));
+                    let _paused = timeout(pause, awaited).await;
                 }
                 Err(error) => {
                     pause = MAX_PAUSE.min(2 * pause);
@@ -111,9 +113,9 @@ impl Writer {
                     failing_since = is_fault.then(|| failing_since.unwrap_or_else(Instant::now));
                     let is_shown = failing_since.is_none_or(|it| it.elapsed() > QUIET_TIME);
                     events.set_write_error(partition, is_shown.then_some(error));
+                    sleep(pause).await;
                 }
             }
-            sleep(pause).await;
         }
     }
 

@@ -52,6 +52,8 @@ impl Queue {
 pub struct Outbox {
     queues: [Queue; PARTITIONS],
     next: i64,
+    /// Requests wait for the events before this position.
+    awaited: i64,
     /// Whether a client has caused an event. A cluster that nobody uses needs no topic.
     pub has_seen_clients: bool,
     /// Number of events that a full queue has lost.
@@ -88,13 +90,19 @@ impl Outbox {
         queues.map(|queue| queue.events.len()).sum()
     }
 
-    /// The position after all events so far.
-    pub fn end(&self) -> i64 {
+    /// A request waits for all events so far. Returns the position after them.
+    pub(super) fn await_all(&mut self) -> i64 {
+        self.awaited = self.next;
         self.next
     }
 
+    /// Whether a request waits for an event of this partition.
+    pub fn is_awaited(&self, partition: usize) -> bool {
+        self.has_any_before(partition, self.awaited)
+    }
+
     /// Whether an event before the position `end` waits for this partition.
-    pub fn has_any_before(&self, partition: usize, end: i64) -> bool {
+    pub(super) fn has_any_before(&self, partition: usize, end: i64) -> bool {
         let oldest = self.queues[partition].events.front();
         oldest.is_some_and(|(position, _)| *position < end)
     }
@@ -165,6 +173,18 @@ mod tests {
         assert_eq!(outbox.dropped, 50_000 - kept as u64);
         assert_eq!(outbox.newest(CHANGES).count(), 1);
         assert_eq!(outbox.newest(ACCESS).next().unwrap().number, 50_000);
+    }
+
+    #[test]
+    fn only_the_events_before_a_wait_are_awaited() {
+        let mut outbox = Outbox::default();
+        outbox.push(event(Action::Rebalanced, 0));
+        assert!(!outbox.is_awaited(ACTIVITY));
+        let end = outbox.await_all();
+        outbox.push(event(Action::Rebalanced, 1));
+        assert!(outbox.is_awaited(ACTIVITY) && !outbox.is_awaited(CHANGES));
+        outbox.remove(0..PARTITIONS, end);
+        assert!(!outbox.is_awaited(ACTIVITY));
     }
 
     #[test]
