@@ -32,8 +32,9 @@ pub(super) struct OffsetChange {
 /// The offsets of a commit that an administrator seems to make, in the order of the request; else none.
 ///
 /// A consumer that assigns its own partitions sends the same request as a tool that resets offsets, but again and again.
-/// So a later commit of a connection counts only if it goes back, unless the client is known as a tool. Most consumers
-/// name the leader epoch of their records, and their commits are not looked at.
+/// So unless the client is known as a tool, a later commit of a connection counts only if it goes back, or is the first
+/// step forward after that. This step tells an undo that more may have followed. Most consumers name the leader epoch of
+/// their records, and their commits are not looked at.
 pub(super) async fn reset_by(
     broker: &Broker,
     context: &RequestContext<'_>,
@@ -62,8 +63,12 @@ pub(super) async fn reset_by(
     let mut pairs = offsets.iter().map(before);
     let is_first_of_consumer =
         is_by_consumer && pairs.clone().all(|it| it.is_some_and(|(from, _)| from < 0));
-    let may_be_routine = !is_tool && (is_repeated || is_first_of_consumer);
-    if may_be_routine && !pairs.any(|it| it.is_some_and(|(from, to)| from > to)) {
+    let going_forward = (context.connection.peer_addr, "forward");
+    if pairs.any(|it| it.is_some_and(|(from, to)| from > to)) {
+        commits.remove(going_forward, group, now);
+    } else if is_first_of_consumer
+        || !is_tool && is_repeated && commits.insert(going_forward, group, now)
+    {
         offsets.clear();
     }
     let author = if is_tool {

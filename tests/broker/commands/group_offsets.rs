@@ -100,11 +100,15 @@ async fn an_undo_does_not_guess_whether_a_commit_was_a_reset() {
     shell.reset(&format!("g --undo={time}")).await;
     assert_eq!(shell.offsets("g").await, "t,0,7\n");
 
-    // A step back is a reset. The next step forward on that connection has no event.
+    // A step back is a reset, and the next step forward may be one.
     assert_eq!(client.commit(0, 1).await, 0);
     shell.ok("ottla group reset g --undo").await;
     assert_eq!(client.commit(0, 5).await, 0);
     shell.fails(undo, 1, "unclear which reset").await;
+    let events = shell.ok("ottla cluster events --group g --limit 1").await;
+    let time = events.split_whitespace().next().unwrap();
+    shell.reset(&format!("g --undo={time}")).await;
+    assert_eq!(shell.offsets("g").await, "t,0,1\n");
 }
 
 #[tokio::test]

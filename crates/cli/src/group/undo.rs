@@ -48,7 +48,7 @@ impl Change {
     }
 
     /// Whether another reset may be the last one. A step forward by an unknown client may be a consumer's commit, and
-    /// its further steps forward have no events.
+    /// only its first steps forward have events.
     fn is_doubtful(&self, current: &Positions) -> bool {
         let goes_back =
             |it: &MovedOffset| it.before.as_ref().is_some_and(|at| at.offset > it.after);
