@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_tests::node::{Node, eventually};
 
-use super::{cluster, has, healthy, start, stop, write};
+use super::{OTTLA, cluster, has, healthy, start, stop, write};
 
 fn undelete(node: &Node, options: &str) {
     eventually(|| node.ask(&format!("topic undelete t{options}"), ""));
@@ -184,10 +184,13 @@ fn a_new_topic_with_the_same_name_leaves_the_offsets_alone_and_a_purge_is_final(
 
 #[test]
 fn a_broker_with_the_only_copy_of_a_deleted_topic_is_not_decommissioned() {
-    let nodes = cluster();
-    eventually(|| nodes[0].ask("topic create lone -p 6 -r 1", ""));
-    nodes[0].ask("topic delete lone t", "").unwrap();
-    let plan = "cluster decommission 3 --force";
+    let mut nodes = Node::voters(OTTLA, 4);
+    start(&mut nodes);
+    healthy(&nodes[0]);
+    eventually(|| nodes[0].ask("topic create lone -p 8 -r 1", ""));
+    eventually(|| nodes[0].ask("topic create replicated -p 8 -r 2", ""));
+    nodes[0].ask("topic delete lone replicated", "").unwrap();
+    let plan = "cluster decommission 4";
     let refusal = nodes[0].ask(&format!("{plan} --execute"), "").unwrap_err();
     assert!(refusal.contains("deleted topics: lone."), "{refusal}");
     nodes[0].ask("topic purge lone", "").unwrap();

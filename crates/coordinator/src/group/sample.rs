@@ -5,7 +5,6 @@ use std::sync::Arc;
 use ottla_protocol::ids::Offset;
 
 use super::GroupShard;
-use super::kind::Group;
 use super::outdated_offsets::without_outdated;
 use super::records::GroupRecord;
 
@@ -93,13 +92,11 @@ impl GroupShard {
     /// As [`Self::sample`], but copies only what is in `scope`.
     pub(super) fn sample_in(&self, scope: &SampleScope) -> ShardSample {
         let topic = scope.topic.as_deref();
-        let view = |id: &Arc<str>| Some(self.view(id, self.groups.get(id)?, topic));
+        let view = |id: &Arc<str>| self.view(id, topic);
         let groups = match (&scope.groups, topic) {
             (Some(ids), _) => ids.iter().filter_map(view).collect(),
             (None, Some(topic)) => self.offsets.groups_in(topic).filter_map(view).collect(),
-            (None, None) => (self.groups.iter())
-                .map(|(id, group)| self.view(id, group, None))
-                .collect(),
+            (None, None) => self.groups.keys().filter_map(view).collect(),
         };
         ShardSample {
             groups,
@@ -108,8 +105,9 @@ impl GroupShard {
     }
 
     /// A group with its offsets in all topics, or `only` in one.
-    fn view(&self, id: &Arc<str>, group: &Group, only: Option<&str>) -> GroupView {
-        GroupView {
+    fn view(&self, id: &Arc<str>, only: Option<&str>) -> Option<GroupView> {
+        let group = self.groups.get(id)?;
+        Some(GroupView {
             id: id.clone(),
             protocol: group.type_name(),
             state: group.state_name(),
@@ -123,6 +121,6 @@ impl GroupShard {
                     partitions.map(|(index, at)| (topic.clone(), *index, at.offset))
                 })
                 .collect(),
-        }
+        })
     }
 }
