@@ -188,9 +188,10 @@ impl<'a> Decoder<'a> {
         let mut messages = [None, None];
         let sides = Side::BOTH.map(|side| {
             let (id, payload) = side.split(record)?;
-            let schema = match self.source.is_some() && is_late() {
-                true => Some(Err(Code::Timeout.because("the time for decoding is up"))),
-                false => self.schema_in(topic, side, id),
+            let schema = if self.source.is_some() && is_late() {
+                Some(Err(Code::Timeout.because("the time for decoding is up")))
+            } else {
+                self.schema_in(topic, side, id)
             };
             if let Some(Ok(schema)) = &schema
                 && schema.has_messages()

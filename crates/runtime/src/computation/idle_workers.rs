@@ -5,9 +5,11 @@
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::runtime::Builder;
+
+use crate::clock::{Clock, SystemClock};
 
 /// The workers of a runtime.
 #[derive(Debug)]
@@ -21,7 +23,7 @@ pub struct Workers {
 pub static WORKERS: Workers = Workers::new();
 
 thread_local! {
-    static PARKED_AT: Cell<Option<Instant>> = const { Cell::new(None) };
+    static PARKED_AT: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
 impl Workers {
@@ -35,11 +37,11 @@ impl Workers {
     /// Follow the workers that `runtime` will start.
     pub fn observe(&'static self, runtime: &mut Builder) {
         runtime.on_thread_park(|| {
-            PARKED_AT.set(Some(Instant::now()));
+            PARKED_AT.set(SystemClock.monotonic());
             self.parked.fetch_add(1, Relaxed);
         });
         runtime.on_thread_unpark(|| {
-            let pause = PARKED_AT.take().map(|at| at.elapsed()).unwrap_or_default();
+            let pause = SystemClock.monotonic().saturating_sub(PARKED_AT.get());
             self.idle_ns.fetch_add(pause.as_nanos() as u64, Relaxed);
             self.parked.fetch_sub(1, Relaxed);
         });
