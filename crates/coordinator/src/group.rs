@@ -313,12 +313,8 @@ impl GroupShard {
             GroupRequest::ImportOffsets(id, records) => self.import_offsets(id, records, reply_to),
             GroupRequest::TrashChanged(topics) => self.follow_trash(&topics, reply_to),
             GroupRequest::TopicsDeleted(names) => self.delete_topics(&names, reply_to),
-            GroupRequest::Sample => {
-                let response = self.sample();
-                self.shard.reply(reply_to, response);
-            }
-            GroupRequest::SampleIn(scope) => {
-                let response = self.sample_in(&scope);
+            GroupRequest::Sample(scope) => {
+                let response = self.sample(&scope);
                 self.shard.reply(reply_to, response);
             }
             GroupRequest::StreamsGroupDescribe(ids, budget) => {

@@ -103,9 +103,10 @@ impl GroupEvaluator {
             .into_iter()
             .take_while(|_| !broker.shutdown().is_requested())
         {
-            let Some(sample) =
-                spawn::block_on(sources.runtime, sample_shard(broker.groups(), shard))
-            else {
+            let Some(sample) = spawn::block_on(
+                sources.runtime,
+                sample_shard(broker.groups(), shard, Default::default()),
+            ) else {
                 silent.push(shard);
                 continue;
             };

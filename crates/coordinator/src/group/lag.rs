@@ -38,37 +38,25 @@ pub const TIMEOUT: Duration = Duration::from_millis(500);
 pub async fn sample_shards(groups: &GroupCoordinator) -> Vec<Option<ShardSample>> {
     let deadline = Instant::now() + TIMEOUT;
     let shards = 0..groups.shard_count();
-    join_all(shards.map(|shard| sample(groups, shard, GroupRequest::Sample, deadline))).await
+    join_all(shards.map(|shard| sample(groups, shard, SampleScope::default(), deadline))).await
 }
 
-/// The groups of one shard; `None` if it does not respond in time.
-pub async fn sample_shard(groups: &GroupCoordinator, shard: usize) -> Option<ShardSample> {
-    sample(
-        groups,
-        shard,
-        GroupRequest::Sample,
-        Instant::now() + TIMEOUT,
-    )
-    .await
-}
-
-/// As [`sample_shard`], for a part of the shard.
-pub async fn sample_shard_in(
+/// The groups of one shard that are in `scope`; `None` if it does not respond in time.
+pub async fn sample_shard(
     groups: &GroupCoordinator,
     shard: usize,
     scope: SampleScope,
 ) -> Option<ShardSample> {
-    let request = GroupRequest::SampleIn(scope);
-    sample(groups, shard, request, Instant::now() + TIMEOUT).await
+    sample(groups, shard, scope, Instant::now() + TIMEOUT).await
 }
 
 async fn sample(
     groups: &GroupCoordinator,
     shard: usize,
-    request: GroupRequest,
+    scope: SampleScope,
     deadline: Instant,
 ) -> Option<ShardSample> {
-    let response = groups.ask_shard(shard, request);
+    let response = groups.ask_shard(shard, GroupRequest::Sample(scope));
     match tokio::time::timeout_at(deadline, response).await {
         Ok(Ok(GroupResponse::Sample(sample))) => Some(sample),
         Ok(_) => None,

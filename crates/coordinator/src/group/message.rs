@@ -74,10 +74,8 @@ pub enum GroupRequest {
     OffsetFetch(OffsetFetchRequestGroup, bool, ResponseBudget),
     /// Take the committed offsets of a topic from the trash of Ottla 0.4.
     ImportOffsets(TopicId, Vec<GroupRecord>),
-    /// Collect the shard's metrics.
-    Sample,
-    /// Collect the metrics of some groups, or of one topic.
-    SampleIn(SampleScope),
+    /// Collect the metrics of the shard, or of a part of it.
+    Sample(SampleScope),
     /// Describe groups of the streams protocol.
     StreamsGroupDescribe(Vec<Arc<str>>, ResponseBudget),
     /// Join, stay in or leave a group of the streams protocol.
@@ -174,7 +172,7 @@ pub enum GroupResponse {
     OffsetFetch(OffsetFetchResponseGroup),
     /// To [`GroupRequest::ImportOffsets`].
     OffsetsImported(Result<(), ResponseError>),
-    /// To [`GroupRequest::Sample`] and [`GroupRequest::SampleIn`].
+    /// To [`GroupRequest::Sample`].
     Sample(ShardSample),
     /// To [`GroupRequest::StreamsGroupDescribe`].
     StreamsGroupDescribe(StreamsGroupDescribeResponse),

@@ -84,13 +84,8 @@ impl Counts {
 }
 
 impl GroupShard {
-    /// Collect the shard's metrics. Cost is proportional to its groups and offsets.
-    pub(super) fn sample(&self) -> ShardSample {
-        self.sample_in(&SampleScope::default())
-    }
-
-    /// As [`Self::sample`], but copies only what is in `scope`.
-    pub(super) fn sample_in(&self, scope: &SampleScope) -> ShardSample {
+    /// Collect the shard's metrics. Only the groups and offsets in `scope` are copied.
+    pub(super) fn sample(&self, scope: &SampleScope) -> ShardSample {
         let topic = scope.topic.as_deref();
         let view = |id: &Arc<str>| self.view(id, topic);
         let groups = match (&scope.groups, topic) {

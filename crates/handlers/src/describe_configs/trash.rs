@@ -41,7 +41,7 @@ pub(super) fn list(
         broker.authorize_quietly(context, Operation::Describe, Resource::Topic(&it.name))
     });
     topics.sort_by_key(|it| (&it.name, it.deleted_at));
-    let is_running = |id| image.cluster.broker(id).is_some_and(|it| it.is_active());
+    let is_running = |id| image.cluster.is_active(id);
     let entries = topics.into_iter().map(|topic| {
         let id = topic.deletion.topic_id;
         let value = json!({

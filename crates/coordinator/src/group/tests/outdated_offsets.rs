@@ -48,7 +48,7 @@ fn shown(h: &mut Harness) -> Option<i64> {
     };
     let listed = all.topics.first();
     assert_eq!(listed.map(|it| it.partitions[0].committed_offset), by_name);
-    let sample = h.shard.sample();
+    let sample = h.shard.sample(&SampleScope::default());
     let sampled = sample.groups.iter().flat_map(|group| &group.offsets).next();
     assert_eq!(sampled.map(|(_, _, offset)| offset.0), by_name);
     by_name
@@ -97,7 +97,7 @@ fn an_offset_is_hidden_once_the_broker_has_seen_the_deletion_of_its_topic() {
 fn a_sample_has_only_the_groups_and_offsets_in_its_scope() {
     let mut h = with_offset(TestTopics::id("t"));
     let mut offsets = |group: Option<&str>, topic: Option<&str>| {
-        let request = GroupRequest::SampleIn(SampleScope {
+        let request = GroupRequest::Sample(SampleScope {
             groups: group.map(|id| vec![id.into()]),
             topic: topic.map(Arc::from),
         });

@@ -98,10 +98,10 @@ fn a_static_member_that_has_stopped_is_not_expected_to_poll() {
     expect(&["to 1 member"]);
     h.join(request("new"));
     h.now.monotonic.0 += 30_000;
-    h.ask(GroupRequest::Sample);
+    h.ask(GroupRequest::Sample(Default::default()));
     expect(&["no heartbeat for 30 s", "its group.instance.id old"]);
     h.now.monotonic.0 += 30_000;
-    h.ask(GroupRequest::Sample);
+    h.ask(GroupRequest::Sample(Default::default()));
     expect(&["rebalancing for 60 s", "no heartbeat for 60 s"]);
 }
 
@@ -113,7 +113,7 @@ fn a_rebalance_is_reported_as_long_although_its_members_send_nothing() {
     expect(&["to 1 member"]);
     Client::new("b", &["t"]).heartbeat(&mut h);
     h.now.monotonic.0 += 30_000;
-    h.ask(GroupRequest::Sample);
+    h.ask(GroupRequest::Sample(Default::default()));
     expect(&["has been rebalancing for 30 s", "(member …b) joined"]);
 }
 

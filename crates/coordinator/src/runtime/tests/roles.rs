@@ -237,7 +237,9 @@ async fn groups_follow_the_leadership_of_their_partition() {
 
     node.elect(OFFSETS_TOPIC, 1);
     assert_eq!(
-        groups.ask("g", GroupRequest::Sample).await,
+        groups
+            .ask("g", GroupRequest::Sample(Default::default()))
+            .await,
         Err(ResponseError::CoordinatorLoadInProgress)
     );
     assert_eq!(committed(&groups, "g").await, Ok(8));

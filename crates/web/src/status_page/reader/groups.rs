@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use ottla_coordinator::group::lag::{GroupLags, sample_shard_in};
+use ottla_coordinator::group::lag::{GroupLags, sample_shard};
 use ottla_coordinator::group::sample::{GroupView, SampleScope};
 use ottla_diagnosis::group_members::members;
 use ottla_diagnosis::group_summary::{summary, to_i64};
@@ -47,7 +47,7 @@ impl Reader<'_> {
                 groups: named.remove(shard),
                 topic: request.lag_in.as_deref().map(Arc::from),
             };
-            sample_shard_in(coordinator, *shard, scope)
+            sample_shard(coordinator, *shard, scope)
         });
         let samples = spawn::block_on(self.runtime, join_all(samples));
         let mut lags = GroupLags::new(self.broker.leaders());
